@@ -56,9 +56,9 @@ func (o *resourceType[T]) tableView() cli.View[*T] {
 	return cli.View[*T]{Empty: "No " + o.plural, Columns: o.columns, Name: o.id}
 }
 
-func (o *resourceType[T]) printObject(out *cli.Output, v *T, meta bool) error {
+func (o *resourceType[T]) printObject(out *cli.Output, v *T, showMeta bool) error {
 	return cli.ShowDocument(out, o.tableView(), v, []*T{v}, func(w io.Writer) error {
-		o.writeText(w, v, meta)
+		o.writeText(w, v, showMeta)
 		return nil
 	})
 }

@@ -38,15 +38,15 @@ var authMethods = &resourceType[api.ACLAuthMethod]{
 	deleteByID: (*api.ACL).AuthMethodDelete,
 }
 
-func printAuthMethod(w io.Writer, m *api.ACLAuthMethod, meta bool) {
+func printAuthMethod(w io.Writer, m *api.ACLAuthMethod, showMeta bool) {
 	ttl := ""
 	if m.MaxTokenTTL != 0 {
 		ttl = m.MaxTokenTTL.String()
 	}
-	writeFields(w, "Name", m.Name, "Type", m.Type, labelIfSet("Display Name", m.DisplayName), m.DisplayName, "Description", m.Description,
+	writeLabeledValues(w, "Name", m.Name, "Type", m.Type, labelIfSet("Display Name", m.DisplayName), m.DisplayName, "Description", m.Description,
 		labelIfSet("Max Token TTL", ttl), ttl, labelIfSet("Token Locality", m.TokenLocality), m.TokenLocality)
-	if meta {
-		writeFields(w, "Create Index", strconv.FormatUint(m.CreateIndex, 10), "Modify Index", strconv.FormatUint(m.ModifyIndex, 10))
+	if showMeta {
+		writeLabeledValues(w, "Create Index", strconv.FormatUint(m.CreateIndex, 10), "Modify Index", strconv.FormatUint(m.ModifyIndex, 10))
 	}
 	if len(m.Config) > 0 {
 		fmt.Fprintln(w, "Config:")
@@ -177,14 +177,14 @@ var bindingRules = &resourceType[api.ACLBindingRule]{
 	deleteByID: (*api.ACL).BindingRuleDelete,
 }
 
-func printBindingRule(w io.Writer, r *api.ACLBindingRule, meta bool) {
-	writeFields(w, "ID", r.ID, "AuthMethod", r.AuthMethod, "Description", r.Description, "BindType", string(r.BindType), "BindName", r.BindName)
+func printBindingRule(w io.Writer, r *api.ACLBindingRule, showMeta bool) {
+	writeLabeledValues(w, "ID", r.ID, "AuthMethod", r.AuthMethod, "Description", r.Description, "BindType", string(r.BindType), "BindName", r.BindName)
 	if r.BindVars != nil && r.BindVars.Name != "" {
-		writeFields(w, "BindVars", "Name: "+r.BindVars.Name)
+		writeLabeledValues(w, "BindVars", "Name: "+r.BindVars.Name)
 	}
-	writeFields(w, "Selector", r.Selector)
-	if meta {
-		writeFields(w, "Create Index", strconv.FormatUint(r.CreateIndex, 10), "Modify Index", strconv.FormatUint(r.ModifyIndex, 10))
+	writeLabeledValues(w, "Selector", r.Selector)
+	if showMeta {
+		writeLabeledValues(w, "Create Index", strconv.FormatUint(r.CreateIndex, 10), "Modify Index", strconv.FormatUint(r.ModifyIndex, 10))
 	}
 }
 

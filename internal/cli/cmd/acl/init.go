@@ -28,7 +28,7 @@ import (
 	"github.com/spf13/cobra"
 )
 
-func (i *aclRollout) fetchPhase(ctx context.Context) (api.ACLPhase, error) {
+func (i *aclRollout) fetchPhaseUnlessConfigured(ctx context.Context) (api.ACLPhase, error) {
 	p, err := i.conn.API().ACLPhase(ctx, client.Options{})
 	if _, noResponse := errors.AsType[*url.Error](err); noResponse {
 		return p, err
@@ -77,16 +77,16 @@ Clusters with acl.enabled in their configuration need "ctl acl bootstrap" instea
 	}
 	cmd.Flags().StringVar(&i.tokenFile, "token-out", "", "`FILE` for the secret of the first token; default: a file beside that of the contexts")
 	i.conn = f.ConnectServer(cmd)
-	cmd.RunE = func(cmd *cobra.Command, _ []string) error { return i.run(cmd.Context()) }
+	cmd.RunE = func(cmd *cobra.Command, _ []string) error { return i.runInit(cmd.Context()) }
 	i.change = f.Change(cmd, i.conn)
 	return cmd
 }
 
-func (i *aclRollout) run(ctx context.Context) (err error) {
+func (i *aclRollout) runInit(ctx context.Context) (err error) {
 	if i.client, err = i.conn.Client(); err != nil {
 		return err
 	}
-	phase, err := i.fetchPhase(ctx)
+	phase, err := i.fetchPhaseUnlessConfigured(ctx)
 	if err != nil {
 		return err
 	}
@@ -136,7 +136,7 @@ func (i *aclRollout) ensureManagementToken(ctx context.Context) error {
 		if tags, ok := self["Member"]["Tags"].(map[string]any); ok {
 			cluster, _ = tags["cluster"].(string)
 		}
-		i.tokenFile = filepath.Join(filepath.Dir(contexts), tokenFileName(cluster))
+		i.tokenFile = filepath.Join(filepath.Dir(contexts), managementTokenFileName(cluster))
 	}
 	stored, err := os.ReadFile(i.tokenFile)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
@@ -172,7 +172,7 @@ func (i *aclRollout) ensureManagementToken(ctx context.Context) error {
 		return cli.Failf("The first token exists already. Repeat the command with it: -token-file FILE")
 	}
 	i.conn.SetToken(secret)
-	used, err := i.saveTokenFileInContext()
+	used, err := i.saveTokenFileInCLIContext()
 	if err != nil {
 		return err
 	}
@@ -183,10 +183,10 @@ func (i *aclRollout) ensureManagementToken(ctx context.Context) error {
 	return i.change.Record(i.tokenFile, "The first token may do everything. Its secret is in %s%s.", i.tokenFile, hint)
 }
 
-// tokenFileName returns the file name for a cluster's bootstrap token. The cluster ID comes from the agent, so it is
+// managementTokenFileName returns the file name for a cluster's bootstrap token. The cluster ID comes from the agent, so it is
 // escaped to prevent path traversal: the file is both read and written.
-func tokenFileName(cluster string) string {
-	return "management-" + url.QueryEscape(cluster[:min(8, len(cluster))]) + ".token"
+func managementTokenFileName(clusterID string) string {
+	return "management-" + url.QueryEscape(clusterID[:min(8, len(clusterID))]) + ".token"
 }
 
 // hasManagementToken reports whether the connection uses a management token.
@@ -195,9 +195,9 @@ func (i *aclRollout) hasManagementToken(ctx context.Context) bool {
 	return err == nil && slices.ContainsFunc(self.Policies, func(l *consulapi.ACLLink) bool { return l.Name == "global-management" })
 }
 
-// saveTokenFileInContext points the current context at the new token file, unless the context already has a token. It
+// saveTokenFileInCLIContext points the current context at the new token file, unless the context already has a token. It
 // returns the name of the updated context, or "".
-func (i *aclRollout) saveTokenFileInContext() (string, error) {
+func (i *aclRollout) saveTokenFileInCLIContext() (string, error) {
 	_, name := i.conn.Context()
 	file, path, err := i.f.Contexts()
 	if err != nil || name == "" {
@@ -328,8 +328,8 @@ func (i *aclRollout) ensureAgentPolicy(ctx context.Context, node string, q *cons
 		return "", cli.Failf("Error reading the policy %s: %w", name, err)
 	}
 	if old == nil {
-		_, _, err = i.client.ACL().PolicyCreate(&consulapi.ACLPolicy{Name: name, Description: "For the agent of " + node, Rules: joinUniqueLines(rules)}, i.conn.WriteOptions(ctx))
-	} else if all := joinUniqueLines(append(strings.Split(strings.TrimSpace(old.Rules), "\n"), rules...)); all != old.Rules {
+		_, _, err = i.client.ACL().PolicyCreate(&consulapi.ACLPolicy{Name: name, Description: "For the agent of " + node, Rules: joinSortedUniqueLines(rules)}, i.conn.WriteOptions(ctx))
+	} else if all := joinSortedUniqueLines(append(strings.Split(strings.TrimSpace(old.Rules), "\n"), rules...)); all != old.Rules {
 		old.Rules = all
 		_, _, err = i.client.ACL().PolicyUpdate(old, i.conn.WriteOptions(ctx))
 	}
@@ -339,15 +339,15 @@ func (i *aclRollout) ensureAgentPolicy(ctx context.Context, node string, q *cons
 	return name, nil
 }
 
-// joinUniqueLines sorts, deduplicates and joins lines.
-func joinUniqueLines(lines []string) string {
+// joinSortedUniqueLines sorts, deduplicates and joins lines.
+func joinSortedUniqueLines(lines []string) string {
 	slices.Sort(lines)
 	return strings.Join(slices.Compact(lines), "\n") + "\n"
 }
 
-// ensureToken returns the known token with t's description, creating it if necessary.
-func (i *aclRollout) ensureToken(ctx context.Context, known map[string]agentToken, t consulapi.ACLToken) (agentToken, error) {
-	if found, ok := known[t.Description]; ok {
+// ensureToken returns the token in byDescription that has t's description, creating it if necessary.
+func (i *aclRollout) ensureToken(ctx context.Context, byDescription map[string]agentToken, t consulapi.ACLToken) (agentToken, error) {
+	if found, ok := byDescription[t.Description]; ok {
 		return found, nil
 	}
 	created, _, err := i.client.ACL().TokenCreate(&t, i.conn.WriteOptions(ctx))
@@ -390,7 +390,7 @@ func setAgentTokens(ctx context.Context, agent agentconn.Endpoint, tokens map[st
 
 // setAgentToken sets one agent token. An agent at an untrusted address receives only the accessor ID and fetches the
 // secret from a server, to which it must authenticate as the node.
-func setAgentToken(ctx context.Context, agent agentconn.Endpoint, name string, t agentToken, trustedAddress bool) (status int, err error) {
+func setAgentToken(ctx context.Context, agent agentconn.Endpoint, tokenType string, t agentToken, trustedAddress bool) (httpStatus int, err error) {
 	query := url.Values{}
 	// This is not JSON, so that an agent that ignores the accessor fails instead of dropping its token.
 	body := []byte("the server has the secret")
@@ -399,7 +399,7 @@ func setAgentToken(ctx context.Context, agent agentconn.Endpoint, name string, t
 	} else {
 		query.Set("accessor", t.accessor)
 	}
-	resp, err := agent.API().Open(ctx, http.MethodPut, "/v1/agent/token/"+name, query, body)
+	resp, err := agent.API().Open(ctx, http.MethodPut, "/v1/agent/token/"+tokenType, query, body)
 	switch {
 	case resp == nil:
 		return 0, err
@@ -410,8 +410,8 @@ func setAgentToken(ctx context.Context, agent agentconn.Endpoint, name string, t
 	return resp.StatusCode, resp.Body.Close()
 }
 
-// violation is a permission that a client's requests needed but its token lacks.
-type violation struct {
+// permissionViolation is a permission that a client's requests needed but its token lacks.
+type permissionViolation struct {
 	Agent            string
 	Accessor, Client string
 	Resource, Access string
@@ -420,16 +420,16 @@ type violation struct {
 	Last             time.Time
 }
 
-var violationsView = cli.View[violation]{
+var violationsView = cli.View[permissionViolation]{
 	Empty: "No request lacked rights",
-	Columns: []cli.Column[violation]{
-		{Name: "Client", Value: func(r violation) string { return r.Client }},
-		{Name: "Token", Value: func(r violation) string { return cmp.Or(r.Accessor, "none") }},
-		{Name: "Lacks", Value: func(r violation) string { return r.Resource + ":" + r.Access }},
-		{Name: "For", Value: func(r violation) string { return strings.Join(r.Names, ",") }},
-		{Name: "Requests", Value: func(r violation) string { return strconv.Itoa(r.Requests) }},
-		{Name: "Last", Value: func(r violation) string { return r.Last.Format(time.TimeOnly) }},
-		{Name: "Agent", Wide: true, Value: func(r violation) string { return r.Agent }},
+	Columns: []cli.Column[permissionViolation]{
+		{Name: "Client", Value: func(r permissionViolation) string { return r.Client }},
+		{Name: "Token", Value: func(r permissionViolation) string { return cmp.Or(r.Accessor, "none") }},
+		{Name: "Lacks", Value: func(r permissionViolation) string { return r.Resource + ":" + r.Access }},
+		{Name: "For", Value: func(r permissionViolation) string { return strings.Join(r.Names, ",") }},
+		{Name: "Requests", Value: func(r permissionViolation) string { return strconv.Itoa(r.Requests) }},
+		{Name: "Last", Value: func(r permissionViolation) string { return r.Last.Format(time.TimeOnly) }},
+		{Name: "Agent", Wide: true, Value: func(r permissionViolation) string { return r.Agent }},
 	},
 }
 
@@ -447,7 +447,7 @@ its token, and the rights that it lacks. Agents record them after "ctl acl init"
 		if i.client, err = i.conn.Client(); err != nil {
 			return err
 		}
-		phase, err := i.fetchPhase(cmd.Context())
+		phase, err := i.fetchPhaseUnlessConfigured(cmd.Context())
 		if err != nil {
 			return err
 		}
@@ -473,13 +473,13 @@ its token, and the rights that it lacks. Agents record them after "ctl acl init"
 }
 
 // collectViolations returns the violations recorded by all agents, and the names of unreachable agents.
-func (i *aclRollout) collectViolations(ctx context.Context) (list []violation, unreached []string, err error) {
+func (i *aclRollout) collectViolations(ctx context.Context) (list []permissionViolation, unreached []string, err error) {
 	members, err := i.client.Agent().MembersOpts(consulapi.MembersOpts{})
 	if err != nil {
 		return nil, nil, cli.Failf("Error reading the members: %w", err)
 	}
 	localNode, _ := i.client.Agent().NodeName() // on error, the local agent is reached at its member address
-	list = []violation{}
+	list = []permissionViolation{}
 	for _, m := range members {
 		if m.Status != 1 { // alive
 			continue
@@ -498,7 +498,7 @@ func (i *aclRollout) collectViolations(ctx context.Context) (list []violation, u
 
 // fetchMemberViolations returns the violations recorded by a member's agent. localNode is the name of the queried
 // agent.
-func (i *aclRollout) fetchMemberViolations(ctx context.Context, m *consulapi.AgentMember, localNode string) (list []violation, err error) {
+func (i *aclRollout) fetchMemberViolations(ctx context.Context, m *consulapi.AgentMember, localNode string) (list []permissionViolation, err error) {
 	ctx, cancel := context.WithTimeout(ctx, agentTimeout)
 	defer cancel()
 	agent, err := i.memberEndpoint(m, localNode)
@@ -525,7 +525,7 @@ until now, it asks for confirmation. With -undo they are allowed and recorded ag
 		if i.client, err = i.conn.Client(); err != nil {
 			return err
 		}
-		phase, err := i.fetchPhase(ctx)
+		phase, err := i.fetchPhaseUnlessConfigured(ctx)
 		if err != nil {
 			return err
 		}

@@ -144,8 +144,8 @@ func (l *aclLinks) writeText(w io.Writer) {
 	}
 }
 
-// writeFields writes aligned label and value pairs, skipping those with an empty label.
-func writeFields(w io.Writer, pairs ...string) {
+// writeLabeledValues writes aligned label and value pairs, skipping those with an empty label.
+func writeLabeledValues(w io.Writer, pairs ...string) {
 	const width = 18
 	for i := 0; i+1 < len(pairs); i += 2 {
 		if pairs[i] != "" {
@@ -154,10 +154,10 @@ func writeFields(w io.Writer, pairs ...string) {
 	}
 }
 
-// labelIfSet returns name, or "" if value is empty, so that writeFields omits the field.
-func labelIfSet(name, value string) string {
+// labelIfSet returns label, or "" if value is empty, so that writeLabeledValues omits the field.
+func labelIfSet(label, value string) string {
 	if value == "" {
 		return ""
 	}
-	return name
+	return label
 }

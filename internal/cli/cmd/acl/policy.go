@@ -36,10 +36,10 @@ var policies = &resourceType[api.ACLPolicy]{
 	deleteByID: (*api.ACL).PolicyDelete,
 }
 
-func printPolicy(w io.Writer, p *api.ACLPolicy, meta bool) {
-	writeFields(w, "ID", p.ID, "Name", p.Name, "Description", p.Description, "Datacenters", strings.Join(p.Datacenters, ", "))
-	if meta {
-		writeFields(w, "Hash", fmt.Sprintf("%x", p.Hash), "Create Index", strconv.FormatUint(p.CreateIndex, 10), "Modify Index", strconv.FormatUint(p.ModifyIndex, 10))
+func printPolicy(w io.Writer, p *api.ACLPolicy, showMeta bool) {
+	writeLabeledValues(w, "ID", p.ID, "Name", p.Name, "Description", p.Description, "Datacenters", strings.Join(p.Datacenters, ", "))
+	if showMeta {
+		writeLabeledValues(w, "Hash", fmt.Sprintf("%x", p.Hash), "Create Index", strconv.FormatUint(p.CreateIndex, 10), "Modify Index", strconv.FormatUint(p.ModifyIndex, 10))
 	}
 	if p.Rules != "" {
 		fmt.Fprintf(w, "Rules:\n%s\n", strings.TrimSuffix(p.Rules, "\n"))

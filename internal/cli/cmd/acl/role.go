@@ -26,10 +26,10 @@ var roles = &resourceType[api.ACLRole]{
 	deleteByID: (*api.ACL).RoleDelete,
 }
 
-func printRole(w io.Writer, r *api.ACLRole, meta bool) {
-	writeFields(w, "ID", r.ID, "Name", r.Name, "Description", r.Description)
-	if meta {
-		writeFields(w, "Hash", fmt.Sprintf("%x", r.Hash), "Create Index", strconv.FormatUint(r.CreateIndex, 10), "Modify Index", strconv.FormatUint(r.ModifyIndex, 10))
+func printRole(w io.Writer, r *api.ACLRole, showMeta bool) {
+	writeLabeledValues(w, "ID", r.ID, "Name", r.Name, "Description", r.Description)
+	if showMeta {
+		writeLabeledValues(w, "Hash", fmt.Sprintf("%x", r.Hash), "Create Index", strconv.FormatUint(r.CreateIndex, 10), "Modify Index", strconv.FormatUint(r.ModifyIndex, 10))
 	}
 	(&aclLinks{policies: r.Policies, services: r.ServiceIdentities, nodes: r.NodeIdentities, templates: r.TemplatedPolicies}).writeText(w)
 }

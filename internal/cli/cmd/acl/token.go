@@ -60,12 +60,12 @@ func tokenLinks(t *api.ACLToken) *aclLinks {
 	return &aclLinks{t.Policies, t.Roles, t.ServiceIdentities, t.NodeIdentities, t.TemplatedPolicies}
 }
 
-func printToken(w io.Writer, t *api.ACLToken, meta bool) {
+func printToken(w io.Writer, t *api.ACLToken, showMeta bool) {
 	expires := formatOptionalTime(t.ExpirationTime)
-	writeFields(w, "AccessorID", t.AccessorID, "SecretID", t.SecretID, "Description", t.Description, "Local", strconv.FormatBool(t.Local),
+	writeLabeledValues(w, "AccessorID", t.AccessorID, "SecretID", t.SecretID, "Description", t.Description, "Local", strconv.FormatBool(t.Local),
 		labelIfSet("Auth Method", t.AuthMethod), t.AuthMethod, "Create Time", t.CreateTime.String(), labelIfSet("Expiration Time", expires), expires)
-	if meta {
-		writeFields(w, "Hash", fmt.Sprintf("%x", t.Hash), "Create Index", strconv.FormatUint(t.CreateIndex, 10), "Modify Index", strconv.FormatUint(t.ModifyIndex, 10))
+	if showMeta {
+		writeLabeledValues(w, "Hash", fmt.Sprintf("%x", t.Hash), "Create Index", strconv.FormatUint(t.CreateIndex, 10), "Modify Index", strconv.FormatUint(t.ModifyIndex, 10))
 	}
 	tokenLinks(t).writeText(w)
 }
@@ -163,12 +163,12 @@ func newTokenUpdateCommand(f *cli.Factory) *cobra.Command {
 	return cmd
 }
 
-// mergeLinks appends add to replacements, or to old if there are no replacements.
-func mergeLinks[T any](old, replacements, add []T) []T {
+// mergeLinks appends additions to replacements, or to old if there are no replacements.
+func mergeLinks[T any](old, replacements, additions []T) []T {
 	if len(replacements) > 0 {
 		old = replacements
 	}
-	return append(old, add...)
+	return append(old, additions...)
 }
 
 func newTokenCloneCommand(f *cli.Factory) *cobra.Command {

@@ -9,7 +9,7 @@ func TestTokenFileStaysInItsDirectory(t *testing.T) {
 		"/../../x":           "management-%2F..%2F..%2Fx.token",
 		`\..\x`:              "management-%5C..%5Cx.token",
 	} {
-		if got := tokenFileName(cluster); got != want {
+		if got := managementTokenFileName(cluster); got != want {
 			t.Errorf("tokenFileName(%q) = %q, want %q", cluster, got, want)
 		}
 	}

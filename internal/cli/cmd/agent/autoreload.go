@@ -10,8 +10,8 @@ type configWatcher struct{ last uint64 } // fingerprint at the last check
 
 // shouldReload reports whether the files' current fingerprint differs from the loaded one and has been stable since the
 // previous check, so that no file is read while it is being written.
-func (f *configWatcher) shouldReload(current, loaded uint64) bool {
-	stable := current == f.last
-	f.last = current
-	return stable && current != loaded
+func (f *configWatcher) shouldReload(currentFingerprint, loadedFingerprint uint64) bool {
+	stable := currentFingerprint == f.last
+	f.last = currentFingerprint
+	return stable && currentFingerprint != loadedFingerprint
 }

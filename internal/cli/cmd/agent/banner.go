@@ -48,11 +48,11 @@ func printBanner(w io.Writer, rt *config.Runtime, b buildinfo.Info) {
 }
 
 // describeTLSMode describes the TLS mode of incoming or outgoing connections.
-func describeTLSMode(verified, possible bool) string {
+func describeTLSMode(verified, hasCert bool) string {
 	switch {
 	case verified:
 		return "verified"
-	case possible:
+	case hasCert:
 		return "possible"
 	}
 	return "off"

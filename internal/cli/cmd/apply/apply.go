@@ -13,8 +13,8 @@ import (
 	"github.com/spf13/cobra"
 )
 
-// sourceOptions holds the flags that determine the desired state.
-type sourceOptions struct {
+// desiredStateOptions holds the flags that determine the desired state.
+type desiredStateOptions struct {
 	f        *cli.Factory
 	conn     *cli.Conn
 	files    []string
@@ -26,7 +26,7 @@ type sourceOptions struct {
 	obsolete []manifest.Document
 }
 
-func (s *sourceOptions) addFlags(cmd *cobra.Command, pruneUsage string) {
+func (s *desiredStateOptions) addFlags(cmd *cobra.Command, pruneUsage string) {
 	cmd.Flags().StringArrayVarP(&s.files, "filename", "f", nil, "`FILE` or directory with documents, or -; may be repeated")
 	cmd.Flags().StringVarP(&s.label, "label", "l", "", "`NAME` of the set to which the documents belong")
 	cmd.Flags().BoolVar(&s.prune, "prune", false, pruneUsage)
@@ -41,7 +41,7 @@ func (s *sourceOptions) addFlags(cmd *cobra.Command, pruneUsage string) {
 	}
 }
 
-func (s *sourceOptions) validateFlags(cmd *cobra.Command) error {
+func (s *desiredStateOptions) validateFlags(cmd *cobra.Command) error {
 	switch {
 	case len(s.files) == 0:
 		return cli.Usagef(cmd, "Give the files with -f: a file, a directory or -")
@@ -56,7 +56,7 @@ func (s *sourceOptions) validateFlags(cmd *cobra.Command) error {
 }
 
 // planChanges returns the changes needed to reach the desired state want.
-func (s *sourceOptions) planChanges(ctx context.Context, want []manifest.Document) ([]manifest.Change, error) {
+func (s *desiredStateOptions) planChanges(ctx context.Context, want []manifest.Document) ([]manifest.Change, error) {
 	if _, err := s.conn.Client(); err != nil {
 		return nil, err
 	}
@@ -90,7 +90,7 @@ func (s *sourceOptions) planChanges(ctx context.Context, want []manifest.Documen
 }
 
 type applyOptions struct {
-	sourceOptions
+	desiredStateOptions
 	change      *cli.Change
 	progress    *cli.Progress
 	printSchema bool
@@ -98,7 +98,7 @@ type applyOptions struct {
 
 // NewCommand returns `ctl apply`.
 func NewCommand(f *cli.Factory) *cobra.Command {
-	o := &applyOptions{sourceOptions: sourceOptions{f: f}}
+	o := &applyOptions{desiredStateOptions: desiredStateOptions{f: f}}
 	cmd := &cobra.Command{
 		Use:   "apply [options] -f FILE",
 		Short: "Make the cluster as files describe it",

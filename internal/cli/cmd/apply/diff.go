@@ -8,7 +8,7 @@ import (
 
 // NewDiffCommand returns `ctl diff`.
 func NewDiffCommand(f *cli.Factory) *cobra.Command {
-	s := &sourceOptions{f: f}
+	s := &desiredStateOptions{f: f}
 	var out *cli.Output
 	cmd := &cobra.Command{
 		Use:   "diff [options] -f FILE",

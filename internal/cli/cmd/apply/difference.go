@@ -30,10 +30,10 @@ func toDifferences(changes []manifest.Change) []difference {
 		d := c.Document()
 		row := difference{Change: c.Verb(), Kind: d.Kind, Name: d.Name, File: d.Position}
 		if c.Have != nil {
-			row.Have = hideSecrets(*c.Have, nil)
+			row.Have = redactedSpec(*c.Have, nil)
 		}
 		if c.Want != nil {
-			row.Want = hideSecrets(*c.Want, c.Have)
+			row.Want = redactedSpec(*c.Want, c.Have)
 		}
 		list = append(list, row)
 	}
@@ -44,9 +44,9 @@ func toDifferences(changes []manifest.Change) []difference {
 // always a field.
 var secretFieldPattern = lazyregexp.New(`"(?:Token|PrivateKey|ServiceAccountJWT|OIDCClientSecret)":"(?:[^"\\]|\\.)*"`)
 
-// hideSecrets returns a document's spec with its secrets redacted, for CI logs. If old is not nil, it marks the secrets
+// redactedSpec returns a document's spec with its secrets redacted, for CI logs. If old is not nil, it marks the secrets
 // that differ from old's.
-func hideSecrets(d manifest.Document, old *manifest.Document) json.RawMessage {
+func redactedSpec(d manifest.Document, old *manifest.Document) json.RawMessage {
 	switch d.Kind {
 	case manifest.KindPreparedQuery, manifest.KindAuthMethod, entry.KindInlineCertificate:
 	default:

@@ -184,10 +184,10 @@ var detailedNodesView = cli.View[*api.Node]{
 		cli.Column[*api.Node]{Name: "Meta", Value: formatNodeMeta}),
 }
 
-func nodeColumns(id func(*api.Node) string) []cli.Column[*api.Node] {
+func nodeColumns(formatID func(*api.Node) string) []cli.Column[*api.Node] {
 	return []cli.Column[*api.Node]{
 		{Name: "Node", Value: func(n *api.Node) string { return n.Node }},
-		{Name: "ID", Value: id},
+		{Name: "ID", Value: formatID},
 		{Name: "Address", Value: func(n *api.Node) string { return n.Address }},
 		{Name: "DC", Value: func(n *api.Node) string { return n.Datacenter }},
 	}

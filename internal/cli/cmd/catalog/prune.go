@@ -143,7 +143,7 @@ func (o *pruneOptions) removeCandidate(ctx context.Context, client *consulapi.Cl
 
 // findCandidates returns the nodes and services that have been critical for long enough, nodes first.
 func (o *pruneOptions) findCandidates(ctx context.Context) ([]*pruneCandidate, error) {
-	checks, err := o.listCriticalChecks(ctx)
+	checks, err := o.listLongCriticalChecks(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -179,8 +179,8 @@ func (o *pruneOptions) findCandidates(ctx context.Context) ([]*pruneCandidate, e
 	return list, o.fillNodeServices(ctx, list)
 }
 
-// listCriticalChecks returns the checks that have been critical for at least -critical-for.
-func (o *pruneOptions) listCriticalChecks(ctx context.Context) ([]api.CriticalCheck, error) {
+// listLongCriticalChecks returns the checks that have been critical for at least -critical-for.
+func (o *pruneOptions) listLongCriticalChecks(ctx context.Context) ([]api.CriticalCheck, error) {
 	if _, err := o.conn.Client(); err != nil { // reports configuration errors
 		return nil, err
 	}

@@ -71,12 +71,12 @@ func (o *servicesOptions) run(ctx context.Context) error {
 		if err != nil {
 			return cli.Document[serviceRow]{}, nil, cli.Failf("Error listing services: %w", err)
 		}
-		return o.buildDocument(services), queryMeta, nil
+		return o.buildServiceListing(services), queryMeta, nil
 	})
 	return err
 }
 
-func (o *servicesOptions) buildDocument(services map[string][]string) cli.Document[serviceRow] {
+func (o *servicesOptions) buildServiceListing(services map[string][]string) cli.Document[serviceRow] {
 	rows, maxWidth := make([]serviceRow, 0, len(services)), 0
 	for _, name := range slices.Sorted(maps.Keys(services)) {
 		slices.Sort(services[name])
@@ -106,9 +106,9 @@ var servicesView = cli.View[serviceRow]{
 }
 
 // fetchServiceTags returns the tags of each service, keyed by service name.
-func (o *servicesOptions) fetchServiceTags(catalog *api.Catalog, query *api.QueryOptions, meta map[string]string) (map[string][]string, *api.QueryMeta, error) {
+func (o *servicesOptions) fetchServiceTags(catalog *api.Catalog, query *api.QueryOptions, nodeMeta map[string]string) (map[string][]string, *api.QueryMeta, error) {
 	if o.node == "" {
-		query.NodeMeta = meta
+		query.NodeMeta = nodeMeta
 		services, queryMeta, err := catalog.Services(query)
 		if services == nil {
 			services = map[string][]string{}

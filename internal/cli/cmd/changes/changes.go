@@ -78,7 +78,7 @@ func (o *options) run(ctx context.Context) error {
 		return err
 	}
 	var started time.Time
-	_, err := cli.ReadDocument(ctx, o.watch, changesView, changeKey, func(q *consulapi.QueryOptions) (cli.Document[api.Change], *consulapi.QueryMeta, error) {
+	_, err := cli.ReadDocument(ctx, o.watch, changesView, changeRowID, func(q *consulapi.QueryOptions) (cli.Document[api.Change], *consulapi.QueryMeta, error) {
 		since := o.since
 		if started.IsZero() {
 			started = time.Now()
@@ -104,11 +104,11 @@ func (o *options) run(ctx context.Context) error {
 	return err
 }
 
-// fetchHistory returns the changes of the last since, or the whole history if since is 0.
-func (o *options) fetchHistory(since time.Duration, q *consulapi.QueryOptions) (api.History, *consulapi.QueryMeta, error) {
+// fetchHistory returns the changes that are at most maxAge old, or the whole history if maxAge is 0.
+func (o *options) fetchHistory(maxAge time.Duration, q *consulapi.QueryOptions) (api.History, *consulapi.QueryMeta, error) {
 	params := url.Values{}
-	if since > 0 {
-		params.Set("since", since.String())
+	if maxAge > 0 {
+		params.Set("since", maxAge.String())
 	}
 	for name, value := range map[string]string{"kind": o.kind, "node": o.node, "service": o.service} {
 		if value != "" {
@@ -122,25 +122,25 @@ func (o *options) fetchHistory(since time.Duration, q *consulapi.QueryOptions) (
 // clockSkewTolerance is how much later than requested the history may begin before the output mentions it.
 const clockSkewTolerance = 5 * time.Second
 
-func (o *options) printChanges(w io.Writer, changes []api.Change, begin, since time.Time) error {
+func (o *options) printChanges(w io.Writer, changes []api.Change, historyStart, requestedStart time.Time) error {
 	if len(changes) == 0 {
 		fmt.Fprintln(w, "Nothing changed.")
 	} else if err := cli.WriteTable(w, o.out, changesView, changes); err != nil {
 		return err
 	}
-	if begin.Sub(since) > clockSkewTolerance {
-		_, err := fmt.Fprintf(w, "\nThe history begins at %s; earlier changes are unknown.\n", begin.Local().Format(time.DateTime))
+	if historyStart.Sub(requestedStart) > clockSkewTolerance {
+		_, err := fmt.Fprintf(w, "\nThe history begins at %s; earlier changes are unknown.\n", historyStart.Local().Format(time.DateTime))
 		return err
 	}
 	return nil
 }
 
-func changeKey(c api.Change) string {
+func changeRowID(c api.Change) string {
 	return strings.Join([]string{c.Time.Format(time.RFC3339Nano), c.Kind, c.Node, cmp.Or(c.Check, c.ServiceID), c.After}, "/")
 }
 
 var changesView = cli.View[api.Change]{
-	Name: changeKey,
+	Name: changeRowID,
 	Columns: []cli.Column[api.Change]{
 		{Name: "Time", Value: func(c api.Change) string { return c.Time.Local().Format(time.DateTime) }},
 		{Name: "Kind", Value: func(c api.Change) string { return c.Kind }},

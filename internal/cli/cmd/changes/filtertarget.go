@@ -50,10 +50,10 @@ type filterTarget struct {
 	historyQuery *options // selects all of the target's changes
 }
 
-// checkExists returns an error if the target is neither in names, which come from the catalog, nor in the history. It
-// returns nil if ACLs filtered the names, because the target may be hidden.
-func (s *filterTarget) checkExists(names []string, meta *api.QueryMeta, q *api.QueryOptions) error {
-	if meta.ResultsFilteredByACLs || slices.ContainsFunc(names, func(n string) bool { return strings.EqualFold(n, s.name) }) {
+// checkExists returns an error if the target is neither in catalogNames nor in the history. It returns nil if ACLs
+// filtered the names, because the target may be hidden.
+func (s *filterTarget) checkExists(catalogNames []string, meta *api.QueryMeta, q *api.QueryOptions) error {
+	if meta.ResultsFilteredByACLs || slices.ContainsFunc(catalogNames, func(n string) bool { return strings.EqualFold(n, s.name) }) {
 		return nil
 	}
 	history, _, err := s.historyQuery.fetchHistory(0, q)
@@ -63,7 +63,7 @@ func (s *filterTarget) checkExists(names []string, meta *api.QueryMeta, q *api.Q
 	if len(history.Changes) > 0 {
 		return nil
 	}
-	if near := suggest.Hint(s.name, names); near != "" {
+	if near := suggest.Hint(s.name, catalogNames); near != "" {
 		return cli.FailKindf(failure.NotFound, "%s %q does not exist%s", s.kind, s.name, near)
 	}
 	return cli.FailKindf(failure.NotFound, "%s %q does not exist. `%s` lists all %ss.", s.kind, s.name, s.listCommand, strings.ToLower(s.kind))

@@ -190,7 +190,7 @@ func (o *options) run(cmd *cobra.Command) error {
 
 // runChecks runs all checks. Without a leader, it allows stale reads.
 func (o *options) runChecks(client *consulapi.Client, q *consulapi.QueryOptions, services []serviceThresholds) []result {
-	leader := checkLeader(client, q)
+	leader := checkLeaderExists(client, q)
 	if leader.Status == critical {
 		q.AllowStale = true
 	}
@@ -214,9 +214,9 @@ func (o *options) runChecks(client *consulapi.Client, q *consulapi.QueryOptions,
 		}
 		results[0] = reconcileLeaderResult(servers, results[0], members)
 		q.AllowStale = results[0].Status != ok
-		results = append(results, o.checkServers(servers))
+		results = append(results, o.checkFailureTolerance(servers))
 		if results[0].Status == ok { // otherwise there is no gap to measure
-			results = append(results, o.checkReplicationLag(servers.Raft))
+			results = append(results, o.checkRaftLogLag(servers.Raft))
 		}
 	}
 	gaps.NoLeader = results[0].Status == critical
@@ -224,21 +224,21 @@ func (o *options) runChecks(client *consulapi.Client, q *consulapi.QueryOptions,
 	if membersErr != nil {
 		results = append(results, unknownResult("members", membersErr))
 	} else {
-		results = append(results, checkMembers(members, all, clusterhealth.ReadNameConflicts(q.Context(), o.agent, members), gaps))
+		results = append(results, checkFailedMembers(members, all, clusterhealth.ReadNameConflicts(q.Context(), o.agent, members), gaps))
 	}
 	switch {
 	case o.cluster:
 	case err != nil:
 		results = append(results, unknownResult("services", err))
 	default:
-		results = append(results, checkServices(all))
+		results = append(results, checkAllServicesHealth(all))
 	}
 	if results[0].Status == ok { // only the leader knows them
-		results = append(results, o.checkSnapshots(q.Context())...)
+		results = append(results, o.checkScheduledSnapshots(q.Context())...)
 	}
 	for _, w := range services {
 		scope.Service = w.name
-		r := checkService(client, q, w, clusterhealth.ReadGaps(q.Context(), o.agent, scope, !gaps.NoLeader))
+		r := checkPassingInstances(client, q, w, clusterhealth.ReadGaps(q.Context(), o.agent, scope, !gaps.NoLeader))
 		if note := clusterhealth.DescribeFailingProxies(q.Context(), o.agent, w.name, gaps); note != "" {
 			r.Message += "; " + note
 		}
@@ -281,7 +281,7 @@ func floatPtr(n int) *float64 {
 	return &v
 }
 
-func checkLeader(client *consulapi.Client, q *consulapi.QueryOptions) result {
+func checkLeaderExists(client *consulapi.Client, q *consulapi.QueryOptions) result {
 	address, err := client.Status().LeaderWithQueryOptions(q)
 	switch {
 	case err != nil:
@@ -309,9 +309,9 @@ const (
 	memberFailed = 4
 )
 
-// checkServers checks the failure tolerance and whether a server is missing. With -tolerance, only the failure
+// checkFailureTolerance checks the failure tolerance and whether a server is missing. With -tolerance, only the failure
 // tolerance counts.
-func (o *options) checkServers(s *clusterhealth.Servers) result {
+func (o *options) checkFailureTolerance(s *clusterhealth.Servers) result {
 	minTolerance := o.tolerance
 	if minTolerance < 0 {
 		minTolerance = max(0, (s.Wanted-1)/2)
@@ -338,8 +338,8 @@ func (o *options) checkServers(s *clusterhealth.Servers) result {
 	return r
 }
 
-// checkServices checks whether each service has a healthy instance and whether any checks are failing.
-func checkServices(s *clusterhealth.Services) result {
+// checkAllServicesHealth checks whether each service has a healthy instance and whether any checks are failing.
+func checkAllServicesHealth(s *clusterhealth.Services) result {
 	r := result{Check: "services", Status: s.Level(), Message: s.String(), Value: floatPtr(s.Failing), Warning: "0"}
 	if r.Status == unknown {
 		r.Value = nil
@@ -353,8 +353,8 @@ func checkServices(s *clusterhealth.Services) result {
 	return r
 }
 
-// checkSnapshots checks whether scheduled snapshots are saved. There is no result if none are scheduled.
-func (o *options) checkSnapshots(ctx context.Context) []result {
+// checkScheduledSnapshots checks whether scheduled snapshots are saved. There is no result if none are scheduled.
+func (o *options) checkScheduledSnapshots(ctx context.Context) []result {
 	s, err := clusterhealth.ReadSnapshots(ctx, o.agent)
 	switch {
 	case err != nil:
@@ -372,9 +372,9 @@ func (o *options) checkSnapshots(ctx context.Context) []result {
 	return []result{r}
 }
 
-// checkReplicationLag checks how many log entries the slowest server is behind the leader. An index of 0 means that the
+// checkRaftLogLag checks how many log entries the slowest server is behind the leader. An index of 0 means that the
 // server did not report one.
-func (o *options) checkReplicationLag(servers []*health.Server) result {
+func (o *options) checkRaftLogLag(servers []*health.Server) result {
 	var leaderIndex, gap uint64
 	for _, s := range servers {
 		if s.Leader {
@@ -407,9 +407,9 @@ func (o *options) checkReplicationLag(servers []*health.Server) result {
 	return r
 }
 
-// checkMembers checks for failed members and name conflicts. A node in maintenance mode is allowed to be down; services
+// checkFailedMembers checks for failed members and name conflicts. A node in maintenance mode is allowed to be down; services
 // is nil if those nodes are unknown.
-func checkMembers(members []*consulapi.AgentMember, services *clusterhealth.Services, nameConflicts []string, gaps health.Gaps) result {
+func checkFailedMembers(members []*consulapi.AgentMember, services *clusterhealth.Services, nameConflicts []string, gaps health.Gaps) result {
 	var names, inMaintenance []string
 	up := 0
 	for _, m := range members {
@@ -444,7 +444,7 @@ func checkMembers(members []*consulapi.AgentMember, services *clusterhealth.Serv
 	return r
 }
 
-func checkService(client *consulapi.Client, q *consulapi.QueryOptions, w serviceThresholds, gaps health.Gaps) result {
+func checkPassingInstances(client *consulapi.Client, q *consulapi.QueryOptions, w serviceThresholds, gaps health.Gaps) result {
 	name := "service/" + w.name
 	instances, _, err := client.Health().Service(w.name, "", false, q)
 	if err != nil {

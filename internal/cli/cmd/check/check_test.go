@@ -251,7 +251,7 @@ func TestUnreachableIsUnknown(t *testing.T) {
 }
 
 func TestUntrustedTextIsEscaped(t *testing.T) {
-	if got := sanitizeLine("a|b\nc"); got != "a/b c" {
+	if got := sanitizeNagiosLine("a|b\nc"); got != "a/b c" {
 		t.Errorf("got %q", got)
 	}
 	if got := escapeLabelValue("a\"\\\n"); got != `a\"\\\n` {

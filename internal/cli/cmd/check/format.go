@@ -39,7 +39,7 @@ func (o *options) printResults(overall health.Level, results []result) error {
 		return cli.WriteJSON(o.f.Streams.Out, document)
 	default:
 		for _, r := range results {
-			fmt.Fprintf(&b, "%-8s  %s: %s\n", r.Status, r.Check, sanitizeLine(r.Message))
+			fmt.Fprintf(&b, "%-8s  %s: %s\n", r.Status, r.Check, sanitizeNagiosLine(r.Message))
 		}
 		fmt.Fprintf(&b, "%s\n", overall)
 	}
@@ -47,8 +47,8 @@ func (o *options) printResults(overall health.Level, results []result) error {
 	return err
 }
 
-// sanitizeLine replaces the characters that would break the line or start the performance data.
-func sanitizeLine(text string) string {
+// sanitizeNagiosLine replaces the characters that would break the line or start the performance data.
+func sanitizeNagiosLine(text string) string {
 	return strings.NewReplacer("\n", " ", "\r", " ", "|", "/").Replace(strings.TrimSpace(text))
 }
 
@@ -58,7 +58,7 @@ func writeNagios(w io.Writer, overall health.Level, results []result) {
 	var problems, perf []string
 	for _, r := range results {
 		if r.Status != ok {
-			problems = append(problems, r.Check+": "+sanitizeLine(r.Message))
+			problems = append(problems, r.Check+": "+sanitizeNagiosLine(r.Message))
 		}
 		if r.Value != nil {
 			label := strings.NewReplacer("'", "''", "=", "_").Replace(r.Check)
@@ -71,7 +71,7 @@ func writeNagios(w io.Writer, overall health.Level, results []result) {
 	}
 	fmt.Fprintf(w, "CTL %s - %s | %s\n", overall, text, strings.Join(perf, " "))
 	for _, r := range results {
-		fmt.Fprintf(w, "%s: %s: %s\n", r.Status, r.Check, sanitizeLine(r.Message))
+		fmt.Fprintf(w, "%s: %s: %s\n", r.Status, r.Check, sanitizeNagiosLine(r.Message))
 	}
 }
 

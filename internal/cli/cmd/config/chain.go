@@ -62,7 +62,7 @@ ctl config chain -o json web`,
 			}
 			key := func(d destination) string { return d.Requests + "\x00" + d.Target }
 			_, err := cli.ReadDocument(cmd.Context(), watch, destinationsView, key, func(q *api.QueryOptions) (cli.Document[destination], *api.QueryMeta, error) {
-				return readChain(conn, args[0], q)
+				return fetchDiscoveryChainDocument(conn, args[0], q)
 			})
 			return err
 		},
@@ -81,9 +81,9 @@ type chain struct {
 	emptySubsets map[string]string
 }
 
-// findEmptySubsets records the subsets whose filters match none of the service's instances, if it has any. Errors are
+// annotateEmptySubsets records the subsets whose filters match none of the service's instances, if it has any. Errors are
 // ignored: the annotation is optional, and another datacenter may be unreachable.
-func (c *chain) findEmptySubsets(conn *cli.Conn, q *api.QueryOptions) {
+func (c *chain) annotateEmptySubsets(conn *cli.Conn, q *api.QueryOptions) {
 	c.emptySubsets = map[string]string{}
 	for key, t := range c.Targets {
 		if t.Subset.Filter == "" || t.Peer != "" {
@@ -117,15 +117,15 @@ func (c *chain) findEmptySubsets(conn *cli.Conn, q *api.QueryOptions) {
 	}
 }
 
-// readChain returns the discovery chain of a service.
-func readChain(conn *cli.Conn, service string, q *api.QueryOptions) (cli.Document[destination], *api.QueryMeta, error) {
+// fetchDiscoveryChainDocument returns the discovery chain of a service.
+func fetchDiscoveryChainDocument(conn *cli.Conn, service string, q *api.QueryOptions) (cli.Document[destination], *api.QueryMeta, error) {
 	var resp struct{ Chain chain }
 	meta, err := conn.QueryJSON("/v1/discovery-chain/"+url.PathEscape(service), q, &resp)
 	if err != nil {
 		return cli.Document[destination]{}, nil, cli.Failf("Error reading the discovery chain of service %q: %w", service, err)
 	}
 	c := &resp.Chain
-	c.findEmptySubsets(conn, q)
+	c.annotateEmptySubsets(conn, q)
 	rules, rows := destinationsByRoute(c), []destination(nil)
 	for _, r := range rules {
 		rows = append(rows, r...)
@@ -154,14 +154,14 @@ func destinationsByRoute(c *chain) [][]destination {
 }
 
 // describeTarget returns a target's service with its qualifiers, such as "web (subset v1, datacenter dc2)".
-func describeTarget(c *chain, key string) string {
-	t := c.Targets[key]
+func describeTarget(c *chain, targetID string) string {
+	t := c.Targets[targetID]
 	if t == nil {
-		return key
+		return targetID
 	}
 	var parts []string
 	if t.ServiceSubset != "" {
-		parts = append(parts, strings.TrimSpace("subset "+t.ServiceSubset+" "+c.emptySubsets[key]))
+		parts = append(parts, strings.TrimSpace("subset "+t.ServiceSubset+" "+c.emptySubsets[targetID]))
 	}
 	switch {
 	case t.Peer != "":

@@ -140,7 +140,7 @@ ctl config write -cas -modify-index 42 web.yaml`,
 			if err := cas.validate(cmd); err != nil {
 				return err
 			}
-			e, err := readEntry(f, args[0])
+			e, err := readEntryFile(f, args[0])
 			if err != nil {
 				return err
 			}
@@ -149,11 +149,11 @@ ctl config write -cas -modify-index 42 web.yaml`,
 			}
 			if change.DryRun() {
 				if err := cmp.Or(entry.NormalizeAndValidate(e), formats.Validate(e)); err != nil {
-					return cli.Failf("%s: %w", inputName(args[0]), err)
+					return cli.Failf("%s: %w", inputDisplayName(args[0]), err)
 				}
 			}
 			for _, w := range entry.Warnings(e) {
-				fmt.Fprintf(f.Streams.Err, "Warning: %s: %s\n", inputName(args[0]), w)
+				fmt.Fprintf(f.Streams.Err, "Warning: %s: %s\n", inputDisplayName(args[0]), w)
 			}
 			kind, name := e.Key()
 			title := kind + "/" + name
@@ -210,7 +210,7 @@ ctl config read -kind service-defaults -name web -o yaml`,
 				var r entryRow
 				meta, err := conn.QueryJSON("/v1/config/"+selected.kind+"/"+selected.name, q, &r)
 				if err == nil {
-					r.json, err = withoutHash(r.json)
+					r.json, err = removeHashField(r.json)
 				}
 				if err != nil {
 					return cli.Document[entryRow]{}, nil, cli.Failf("Error reading config entry %s/%s: %w%s", selected.kind, selected.name, err, kindSuggestionForError(err, selected.kind))
@@ -229,8 +229,8 @@ ctl config read -kind service-defaults -name web -o yaml`,
 	return cmd
 }
 
-// withoutHash removes the Hash field from a JSON object, because the number is too large for most applications.
-func withoutHash(object json.RawMessage) (json.RawMessage, error) {
+// removeHashField removes the Hash field from a JSON object, because the number is too large for most applications.
+func removeHashField(object json.RawMessage) (json.RawMessage, error) {
 	return jsonutil.EditMembers(object, func(name string, value json.RawMessage) json.RawMessage {
 		if name == "Hash" {
 			return nil
@@ -316,7 +316,7 @@ ctl config delete -filename web.hcl`,
 				if selected != (entrySelector{}) {
 					return cli.Usagef(cmd, "filename can't be used with kind or name")
 				}
-				e, err := readEntry(f, file)
+				e, err := readEntryFile(f, file)
 				if err != nil {
 					return err
 				}

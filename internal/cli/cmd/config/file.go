@@ -17,16 +17,16 @@ import (
 	"go.yaml.in/yaml/v3"
 )
 
-// inputName returns how messages refer to the input at path.
-func inputName(path string) string {
+// inputDisplayName returns how messages refer to the input at path.
+func inputDisplayName(path string) string {
 	if path == "-" {
 		return "standard input"
 	}
 	return path
 }
 
-// readEntry reads the entry in a file, or in standard input if path is "-".
-func readEntry(f *cli.Factory, path string) (entry.Entry, error) {
+// readEntryFile reads the entry in a file, or in standard input if path is "-".
+func readEntryFile(f *cli.Factory, path string) (entry.Entry, error) {
 	var data []byte
 	var err error
 	if path == "-" {
@@ -43,7 +43,7 @@ func readEntry(f *cli.Factory, path string) (entry.Entry, error) {
 	}
 	e, err := entry.Decode(value)
 	if err != nil {
-		return nil, cli.Failf("%s: Failed to decode config entry input: %w%s", inputName(path), err, kindSuggestion(entryKind(value)))
+		return nil, cli.Failf("%s: Failed to decode config entry input: %w%s", inputDisplayName(path), err, kindSuggestion(entryKind(value)))
 	}
 	return e, nil
 }
@@ -75,13 +75,13 @@ func decodeEntryFile(path string, data []byte) (any, error) {
 		}
 	}
 	var report configsource.Report
-	file := configsource.File{Name: inputName(path), Format: "hcl", Data: data} // JSON is valid in this format
+	file := configsource.File{Name: inputDisplayName(path), Format: "hcl", Data: data} // JSON is valid in this format
 	v, ok := file.Parse(&report)
 	if err := report.Err(); err != nil {
 		return nil, configsource.WithoutFormatFlagHint(err)
 	}
 	if !ok {
-		return nil, cli.Failf("%s is empty", inputName(path))
+		return nil, cli.Failf("%s is empty", inputDisplayName(path))
 	}
 	return toPlainValue(v)
 }
@@ -122,16 +122,16 @@ func decodeYAML(path string, data []byte) (any, error) {
 	var v, second any
 	if err := d.Decode(&v); err != nil {
 		if errors.Is(err, io.EOF) {
-			return nil, cli.Failf("%s is empty", inputName(path))
+			return nil, cli.Failf("%s is empty", inputDisplayName(path))
 		}
-		return nil, cli.Failf("%s: not valid YAML: %w", inputName(path), err)
+		return nil, cli.Failf("%s: not valid YAML: %w", inputDisplayName(path), err)
 	}
 	if err := d.Decode(&second); !errors.Is(err, io.EOF) {
-		return nil, cli.Failf("%s contains several documents; write each entry to a file of its own", inputName(path))
+		return nil, cli.Failf("%s contains several documents; write each entry to a file of its own", inputDisplayName(path))
 	}
 	v, err := normalizeYAML(v)
 	if err != nil {
-		return nil, cli.Failf("%s: %w", inputName(path), err)
+		return nil, cli.Failf("%s: %w", inputDisplayName(path), err)
 	}
 	return v, nil
 }

@@ -69,7 +69,7 @@ func (b *bootstrapConfig) validate() error {
 	}
 	for _, name := range []string{"envoy_prometheus_bind_addr", "envoy_stats_bind_addr"} {
 		if addr := b.stringSetting(name); addr != "" {
-			if _, _, err := resolveHostPort(addr); err != nil {
+			if _, _, err := resolveToIPAndPort(addr); err != nil {
 				return cli.Failf("%s of %s: %w", name, b.id, err)
 			}
 		}
@@ -135,11 +135,11 @@ func parseStatsSinkURL(url string, allowUnixSocket bool) (jsonObject, error) {
 	if path, ok := strings.CutPrefix(url, "unix://"); ok && allowUnixSocket {
 		return jsonObject{"pipe": jsonObject{"path": path}}, nil
 	}
-	scheme, addr := cutScheme(url)
+	scheme, addr := splitSchemeAndHost(url)
 	if scheme != "udp" {
 		return nil, fmt.Errorf("%q is not a URL such as udp://127.0.0.1:8125", url)
 	}
-	host, port, err := resolveHostPort(addr)
+	host, port, err := resolveToIPAndPort(addr)
 	if err != nil {
 		return nil, err
 	}
@@ -184,7 +184,7 @@ func (b *bootstrapConfig) buildEnvoyConfig() jsonObject {
 	clusters, _ := b.jsonListSetting(extraClustersKey)
 	listeners, _ := b.jsonListSetting(extraListenersKey)
 	sinks, _ := b.buildStatsSinks()
-	clusters = slices.Concat([]any{b.buildAgentCluster()}, clusters)
+	clusters = slices.Concat([]any{b.buildAgentXDSCluster()}, clusters)
 	numExtraListeners := len(listeners)
 	if addr := b.stringSetting("envoy_prometheus_bind_addr"); addr != "" {
 		listeners = append(listeners, newAdminPathListener("envoy_prometheus_metrics_listener", "envoy_prometheus_metrics", addr, "/metrics", "/stats/prometheus"))
@@ -196,11 +196,11 @@ func (b *bootstrapConfig) buildEnvoyConfig() jsonObject {
 		listeners = append(listeners, newAdminPathListener("envoy_ready_listener", "envoy_ready", b.readyAddr, "/ready", "/ready"))
 	}
 	if len(listeners) > numExtraListeners { // some listener forwards to Envoy's admin interface
-		clusters = append(clusters, newStaticCluster(adminCluster, "5s", socketAddress(b.adminHost, b.adminPort)))
+		clusters = append(clusters, newStaticEnvoyCluster(adminCluster, "5s", envoySocketAddress(b.adminHost, b.adminPort)))
 	}
 	source := jsonObject{"ads": jsonObject{}, "initial_fetch_timeout": "0s", "resource_api_version": "V3"}
 	c := jsonObject{
-		"admin": jsonObject{"access_log_path": b.adminLog, "address": socketAddress(b.adminHost, b.adminPort)},
+		"admin": jsonObject{"access_log_path": b.adminLog, "address": envoySocketAddress(b.adminHost, b.adminPort)},
 		"node": jsonObject{
 			"cluster": b.service, "id": b.id, "metadata": jsonObject{"namespace": "default", "partition": "default"},
 		},
@@ -235,26 +235,26 @@ func (b *bootstrapConfig) buildEnvoyConfig() jsonObject {
 	return c
 }
 
-func socketAddress(host string, port int) jsonObject {
+func envoySocketAddress(host string, port int) jsonObject {
 	return jsonObject{"socket_address": jsonObject{"address": host, "port_value": port}}
 }
 
-// newStaticCluster returns a cluster with a single endpoint.
-func newStaticCluster(name, timeout string, address jsonObject) jsonObject {
+// newStaticEnvoyCluster returns a cluster with a single endpoint.
+func newStaticEnvoyCluster(name, connectTimeout string, address jsonObject) jsonObject {
 	return jsonObject{
-		"name": name, "type": "STATIC", "connect_timeout": timeout,
+		"name": name, "type": "STATIC", "connect_timeout": connectTimeout,
 		"load_assignment": jsonObject{"cluster_name": name, "endpoints": []any{jsonObject{"lb_endpoints": []any{
 			jsonObject{"endpoint": jsonObject{"address": address}},
 		}}}},
 	}
 }
 
-func (b *bootstrapConfig) buildAgentCluster() jsonObject {
-	address := socketAddress(b.agentHost, b.agentPort)
+func (b *bootstrapConfig) buildAgentXDSCluster() jsonObject {
+	address := envoySocketAddress(b.agentHost, b.agentPort)
 	if b.agentSocket != "" {
 		address = jsonObject{"pipe": jsonObject{"path": b.agentSocket}}
 	}
-	c := newStaticCluster(agentCluster, "1s", address)
+	c := newStaticEnvoyCluster(agentCluster, "1s", address)
 	c["typed_extension_protocol_options"] = jsonObject{"envoy.extensions.upstreams.http.v3.HttpProtocolOptions": jsonObject{
 		"@type":                "type.googleapis.com/envoy.extensions.upstreams.http.v3.HttpProtocolOptions",
 		"explicit_http_config": jsonObject{"http2_protocol_options": jsonObject{}},
@@ -288,9 +288,9 @@ func (b *bootstrapConfig) buildAgentCluster() jsonObject {
 
 // newAdminPathListener returns a listener that exposes exactly one path of Envoy's admin interface to other hosts.
 func newAdminPathListener(name, statPrefix, addr, path, adminPath string) jsonObject {
-	host, port, _ := resolveHostPort(addr) // already validated
+	host, port, _ := resolveToIPAndPort(addr) // already validated
 	return jsonObject{
-		"name": name, "address": socketAddress(host, port),
+		"name": name, "address": envoySocketAddress(host, port),
 		"filter_chains": []any{jsonObject{"filters": []any{jsonObject{
 			"name": "envoy.filters.network.http_connection_manager",
 			"typed_config": jsonObject{

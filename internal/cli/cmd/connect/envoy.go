@@ -128,12 +128,12 @@ func (o *envoyOptions) run(cmd *cobra.Command, args []string) error {
 	return execEnvoy(binary, text, args)
 }
 
-// resolveProxyID returns the proxy's ID, first registering the gateway if -register is set.
-func (o *envoyOptions) resolveProxyID(cmd *cobra.Command, client *api.Client) (string, error) {
+// registerOrFindProxyID returns the proxy's ID, first registering the gateway if -register is set.
+func (o *envoyOptions) registerOrFindProxyID(cmd *cobra.Command, client *api.Client) (string, error) {
 	g := &o.gateway
 	switch {
 	case g.register:
-		if err := g.checkAgentSupport(client); err != nil {
+		if err := g.checkExposeServersSupport(client); err != nil {
 			return "", err
 		}
 		r, err := g.buildRegistration(o.proxyID)
@@ -156,7 +156,7 @@ func (o *envoyOptions) resolveProxyID(cmd *cobra.Command, client *api.Client) (s
 
 // buildBootstrapConfig collects and validates the inputs of the proxy's bootstrap configuration.
 func (o *envoyOptions) buildBootstrapConfig(cmd *cobra.Command, client *api.Client) (*bootstrapConfig, error) {
-	id, err := o.resolveProxyID(cmd, client)
+	id, err := o.registerOrFindProxyID(cmd, client)
 	if err != nil {
 		return nil, err
 	}
@@ -180,7 +180,7 @@ func (o *envoyOptions) buildBootstrapConfig(cmd *cobra.Command, client *api.Clie
 	switch {
 	case o.readyPort != 0:
 		b.readyAddr = net.JoinHostPort(o.readyHost, strconv.Itoa(o.readyPort))
-		if _, _, err := resolveHostPort(b.readyAddr); err != nil {
+		if _, _, err := resolveToIPAndPort(b.readyAddr); err != nil {
 			return nil, cli.Failf("-envoy-ready-bind-address, -envoy-ready-bind-port: %w", err)
 		}
 	case o.readyHost != "":
@@ -190,10 +190,10 @@ func (o *envoyOptions) buildBootstrapConfig(cmd *cobra.Command, client *api.Clie
 			return nil, err
 		}
 	}
-	if b.adminHost, b.adminPort, err = resolveHostPort(o.adminBind); err != nil {
+	if b.adminHost, b.adminPort, err = resolveToIPAndPort(o.adminBind); err != nil {
 		return nil, cli.Failf("-admin-bind: %w", err)
 	}
-	if err := o.configureAgentConnection(b, client); err != nil {
+	if err := o.configureXDSConnection(b, client); err != nil {
 		return nil, err
 	}
 	return b, b.validate()
@@ -236,8 +236,8 @@ func (o *envoyOptions) readGRPCCACerts() (string, error) {
 	return all, nil
 }
 
-// configureAgentConnection sets the agent's xDS address in b, and how Envoy verifies the agent's certificate.
-func (o *envoyOptions) configureAgentConnection(b *bootstrapConfig, client *api.Client) error {
+// configureXDSConnection sets the agent's xDS address in b, and how Envoy verifies the agent's certificate.
+func (o *envoyOptions) configureXDSConnection(b *bootstrapConfig, client *api.Client) error {
 	var err error
 	if b.caPEM, err = o.readGRPCCACerts(); err != nil {
 		return err
@@ -303,7 +303,7 @@ func (o *envoyOptions) configureAgentConnection(b *bootstrapConfig, client *api.
 		b.agentSocket = path
 		return nil
 	}
-	if b.agentHost, b.agentPort, err = resolveHostPort(address); err != nil {
+	if b.agentHost, b.agentPort, err = resolveToIPAndPort(address); err != nil {
 		return cli.Failf("-grpc-addr: %w", err)
 	}
 	return nil
@@ -329,7 +329,7 @@ func selectGRPCPort(xds map[string]any, haveCA bool) (port int, encrypted bool) 
 
 // agentHostFromAddress returns the host in an agent's address, or the loopback address for a Unix socket.
 func agentHostFromAddress(address string) string {
-	_, address = cutScheme(address)
+	_, address = splitSchemeAndHost(address)
 	host, _, err := net.SplitHostPort(address)
 	if err != nil || host == "" || strings.Contains(address, "/") && !strings.Contains(address, ":") {
 		return "127.0.0.1"
@@ -337,7 +337,7 @@ func agentHostFromAddress(address string) string {
 	return host
 }
 
-func cutScheme(address string) (scheme, rest string) {
+func splitSchemeAndHost(address string) (scheme, rest string) {
 	scheme, rest, ok := strings.Cut(address, "://")
 	if !ok {
 		return "", address
@@ -346,8 +346,8 @@ func cutScheme(address string) (scheme, rest string) {
 	return scheme, rest
 }
 
-// resolveHostPort splits an address and resolves its host, because Envoy needs an IP address here.
-func resolveHostPort(address string) (ip string, port int, err error) {
+// resolveToIPAndPort splits an address and resolves its host, because Envoy needs an IP address here.
+func resolveToIPAndPort(address string) (ip string, port int, err error) {
 	host, text, err := net.SplitHostPort(address)
 	if err != nil {
 		return "", 0, err

@@ -125,7 +125,7 @@ func TestBootstrapVerifiesTheAgent(t *testing.T) {
 func TestBootstrapHasTheClientCertificate(t *testing.T) {
 	b := &bootstrapConfig{agentHost: "127.0.0.1", agentPort: 8503, caPEM: "ca", clientCert: "c.pem", clientKey: "k.pem"}
 	const want = `"tls_certificates":[{"certificate_chain":{"filename":"c.pem"},"private_key":{"filename":"k.pem"}}]`
-	if got := compactJSON(b.buildAgentCluster()); !strings.Contains(got, want) {
+	if got := compactJSON(b.buildAgentXDSCluster()); !strings.Contains(got, want) {
 		t.Errorf("got the cluster %s, want %s in it", got, want)
 	}
 }

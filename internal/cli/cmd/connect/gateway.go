@@ -122,8 +122,8 @@ func (g *gatewayOptions) buildRegistration(id string) (*api.AgentServiceRegistra
 	return r, nil
 }
 
-// checkAgentSupport returns an error if the agent does not support one of the flags.
-func (g *gatewayOptions) checkAgentSupport(client *api.Client) error {
+// checkExposeServersSupport returns an error if the agent does not support one of the flags.
+func (g *gatewayOptions) checkExposeServersSupport(client *api.Client) error {
 	if !g.exposeServers {
 		return nil
 	}

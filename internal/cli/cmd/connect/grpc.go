@@ -112,16 +112,16 @@ func (o *grpcOptions) serveXDS(ctx context.Context, dir proxyless.Directory, ser
 	group, ctx := errgroup.WithContext(ctx)
 	group.Go(func() error { return w.Run(ctx) })
 	group.Go(func() error { return server.Run(ctx, func() {}) })
-	group.Go(func() error { return o.writeFilesOnChange(ctx, dir, w, log) })
+	group.Go(func() error { return o.keepCertFilesCurrent(ctx, dir, w, log) })
 	return group.Wait()
 }
 
 // retryInterval is the delay between attempts to write the files.
 const retryInterval = 10 * time.Second
 
-// writeFilesOnChange writes the files after each change. Until the first write succeeds, a rejected request or a write
+// keepCertFilesCurrent writes the files after each change. Until the first write succeeds, a rejected request or a write
 // error is fatal; afterwards it logs errors and retries.
-func (o *grpcOptions) writeFilesOnChange(ctx context.Context, dir proxyless.Directory, w *proxycfg.Watcher, log *slog.Logger) error {
+func (o *grpcOptions) keepCertFilesCurrent(ctx context.Context, dir proxyless.Directory, w *proxycfg.Watcher, log *slog.Logger) error {
 	running := false
 	for {
 		state, changed := w.State.Watch()

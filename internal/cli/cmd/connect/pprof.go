@@ -16,9 +16,9 @@ const (
 	readHeaderTimeout      = 10 * time.Second
 )
 
-// serveProfiles serves this process's profiles at the paths that `go tool pprof` expects, until ctx is done. It avoids
+// startPprofServer serves this process's profiles at the paths that `go tool pprof` expects, until ctx is done. It avoids
 // net/http/pprof, which registers its handlers globally.
-func serveProfiles(ctx context.Context, address string) (wait func(), err error) {
+func startPprofServer(ctx context.Context, address string) (wait func(), err error) {
 	l, err := net.Listen("tcp", address)
 	if err != nil {
 		return nil, err

@@ -83,7 +83,7 @@ ctl connect proxy -gateway=mesh -register -address 10.0.0.7:8443`,
 
 func (o *proxyOptions) run(cmd *cobra.Command) error {
 	o.applyEnvDefaults()
-	registration, err := o.registrationFromFlags(cmd)
+	registration, err := o.adHocProxyFromFlags(cmd)
 	if err != nil {
 		return err
 	}
@@ -104,7 +104,7 @@ func (o *proxyOptions) run(cmd *cobra.Command) error {
 	defer stop()
 
 	if o.pprofAddr != "" {
-		wait, err := serveProfiles(ctx, o.pprofAddr)
+		wait, err := startPprofServer(ctx, o.pprofAddr)
 		if err != nil {
 			return errors.Join(cli.Failf("Error opening -pprof-addr: %w", err), logs.Close())
 		}
@@ -116,7 +116,7 @@ func (o *proxyOptions) run(cmd *cobra.Command) error {
 		if err := r.register(ctx); err != nil {
 			return errors.Join(cli.Failf("Error registering the proxy: %w", err), logs.Close())
 		}
-		running.Go(func() { r.run(ctx) })
+		running.Go(func() { r.heartbeatThenDeregister(ctx) })
 	}
 	w := proxycfg.New(proxycfg.Config{API: client.New(o.conn.Transport()), ID: id, Registration: registration, L4Only: true, Logger: log})
 	running.Go(func() { _ = w.Run(ctx) }) // never fails
@@ -141,7 +141,7 @@ func (o *proxyOptions) applyEnvDefaults() {
 func (o *proxyOptions) resolveProxyRegistration(consul *consulapi.Client, unregistered *proxycfg.Registration) (id string, service *consulapi.AgentServiceRegistration, err error) {
 	switch {
 	case o.gateway.kind != "" && o.register:
-		if err := o.gateway.checkAgentSupport(consul); err != nil {
+		if err := o.gateway.checkExposeServersSupport(consul); err != nil {
 			return "", nil, err
 		}
 		if service, err = o.gateway.buildRegistration(o.proxyID); err != nil {
@@ -176,9 +176,9 @@ func (o *proxyOptions) resolveProxyRegistration(consul *consulapi.Client, unregi
 	return service.ID, service, nil
 }
 
-// registrationFromFlags validates the flags and returns the settings of an unregistered proxy, or nil for a registered
+// adHocProxyFromFlags validates the flags and returns the settings of an unregistered proxy, or nil for a registered
 // one.
-func (o *proxyOptions) registrationFromFlags(cmd *cobra.Command) (*proxycfg.Registration, error) {
+func (o *proxyOptions) adHocProxyFromFlags(cmd *cobra.Command) (*proxycfg.Registration, error) {
 	others := o.listen != "" || o.serviceAddr != "" || len(o.upstreams) > 0 || o.registerID != ""
 	if err := o.gateway.validateFlags(cmd); err != nil {
 		return nil, err
@@ -274,11 +274,11 @@ func (r *registrar) register(ctx context.Context) error {
 	return r.agent.ServiceRegisterOpts(r.service, consulapi.ServiceRegisterOpts{}.WithContext(ctx))
 }
 
-func ttlCheckID(id string) string { return id + "-ttl" }
+func ttlCheckID(serviceID string) string { return serviceID + "-ttl" }
 
-// run renews the TTL check until ctx is done, then deregisters the proxy. It registers the proxy again if the agent has
+// heartbeatThenDeregister renews the TTL check until ctx is done, then deregisters the proxy. It registers the proxy again if the agent has
 // lost it.
-func (r *registrar) run(ctx context.Context) {
+func (r *registrar) heartbeatThenDeregister(ctx context.Context) {
 	t := time.NewTicker(heartbeatInterval)
 	defer t.Stop()
 	for failing := false; ; {

@@ -59,6 +59,6 @@ func TestProxyExitsWithoutAgent(t *testing.T) {
 		ctx, interrupt := context.WithTimeout(t.Context(), heartbeatInterval+time.Second)
 		defer interrupt()
 		r := registrar{client.Agent(), &api.AgentServiceRegistration{ID: "db-proxy"}, slog.New(slog.DiscardHandler)}
-		r.run(ctx) // must return
+		r.heartbeatThenDeregister(ctx) // must return
 	})
 }

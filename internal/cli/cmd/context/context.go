@@ -147,7 +147,7 @@ ctl context show prod -o yaml`,
 			if err != nil {
 				return err
 			}
-			name, err := contextNameFromArgs(f, cmd, file, args)
+			name, err := contextNameOrCurrent(f, cmd, file, args)
 			if err != nil {
 				return err
 			}
@@ -191,8 +191,8 @@ func writeContext(w io.Writer, n namedContext) {
 	line("Color", n.Color)
 }
 
-// contextNameFromArgs returns the context named in args, or else the one in use.
-func contextNameFromArgs(f *cli.Factory, cmd *cobra.Command, file *contextfile.File, args []string) (string, error) {
+// contextNameOrCurrent returns the context named in args, or else the one in use.
+func contextNameOrCurrent(f *cli.Factory, cmd *cobra.Command, file *contextfile.File, args []string) (string, error) {
 	if len(args) > 1 {
 		return "", cli.Usagef(cmd, "Too many arguments (expected at most 1, got %d)", len(args))
 	}
@@ -284,7 +284,7 @@ func (o *addOptions) runAdd(cmd *cobra.Command, args []string) error {
 }
 
 // addContext validates c and adds it to the contexts file.
-func addContext(f *cli.Factory, change *cli.Change, name string, c *contextfile.Context, replace, use bool) error {
+func addContext(f *cli.Factory, change *cli.Change, name string, c *contextfile.Context, replace, makeCurrent bool) error {
 	if err := contextfile.ValidateName(name); err != nil {
 		return err
 	}
@@ -304,7 +304,7 @@ func addContext(f *cli.Factory, change *cli.Change, name string, c *contextfile.
 		}
 		file.Contexts[name] = c
 		message := fmt.Sprintf("Added context %s", name)
-		if use || file.Current == "" {
+		if makeCurrent || file.Current == "" {
 			if err := file.Use(name); err != nil {
 				return "", err
 			}
@@ -334,8 +334,8 @@ func editContextsFile(f *cli.Factory, change *cli.Change, description, name stri
 	return change.Record(name, "%s", message)
 }
 
-// withFileChange adds the flags of commands that modify the contexts file to cmd, and makes run its action.
-func withFileChange(f *cli.Factory, cmd *cobra.Command, run func(cmd *cobra.Command, change *cli.Change, args []string) error) *cobra.Command {
+// asFileEditingCommand adds the flags of commands that modify the contexts file to cmd, and makes run its action.
+func asFileEditingCommand(f *cli.Factory, cmd *cobra.Command, run func(cmd *cobra.Command, change *cli.Change, args []string) error) *cobra.Command {
 	var change *cli.Change
 	cmd.RunE = func(cmd *cobra.Command, args []string) error { return run(cmd, change, args) }
 	change = f.FileChange(cmd)
@@ -343,7 +343,7 @@ func withFileChange(f *cli.Factory, cmd *cobra.Command, run func(cmd *cobra.Comm
 }
 
 func newUseCommand(f *cli.Factory) *cobra.Command {
-	return withFileChange(f, &cobra.Command{
+	return asFileEditingCommand(f, &cobra.Command{
 		Use:   "use [options] NAME",
 		Short: "Set the current context",
 		Long:  "Set the context that commands use unless an option or a variable names another.",
@@ -381,7 +381,7 @@ func formatAddresses(c *contextfile.Context) string {
 }
 
 func newPreviousCommand(f *cli.Factory) *cobra.Command {
-	return withFileChange(f, &cobra.Command{
+	return asFileEditingCommand(f, &cobra.Command{
 		Use:     "previous [options]",
 		Short:   "Switch back to the previous context",
 		Long:    "Switch back to the context that was current before the last \"ctl context use\".",
@@ -400,7 +400,7 @@ func newPreviousCommand(f *cli.Factory) *cobra.Command {
 }
 
 func newRenameCommand(f *cli.Factory) *cobra.Command {
-	return withFileChange(f, &cobra.Command{
+	return asFileEditingCommand(f, &cobra.Command{
 		Use:               "rename [options] OLD NEW",
 		Short:             "Rename a context",
 		Long:              "Rename a context. If it is the current context, it stays so.",
@@ -418,7 +418,7 @@ func newRenameCommand(f *cli.Factory) *cobra.Command {
 }
 
 func newRemoveCommand(f *cli.Factory) *cobra.Command {
-	return withFileChange(f, &cobra.Command{
+	return asFileEditingCommand(f, &cobra.Command{
 		Use:               "remove [options] NAME...",
 		Short:             "Remove contexts",
 		Long:              "Remove contexts. The clusters and files they name are not changed.",
@@ -442,7 +442,7 @@ func newRemoveCommand(f *cli.Factory) *cobra.Command {
 
 func newImportCommand(f *cli.Factory) *cobra.Command {
 	var replace, use, storeToken bool
-	cmd := withFileChange(f, &cobra.Command{
+	cmd := asFileEditingCommand(f, &cobra.Command{
 		Use:   "import [options] NAME",
 		Short: "Create a context from the environment variables",
 		Long: `Create a context from the environment variables CTL_* and CONSUL_*. A token in a

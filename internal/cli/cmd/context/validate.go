@@ -70,7 +70,7 @@ ctl context validate prod staging`,
 				return err
 			}
 			if len(args) == 0 {
-				name, err := contextNameFromArgs(f, cmd, file, args)
+				name, err := contextNameOrCurrent(f, cmd, file, args)
 				if err != nil {
 					return err
 				}
@@ -106,7 +106,7 @@ func probeContext(ctx stdcontext.Context, f *cli.Factory, name string) []probeRe
 	for _, e := range target.Endpoints {
 		p := probeResult{Context: name, Address: e.Address}
 		start := time.Now()
-		err := p.queryAgent(ctx, e)
+		err := p.fillFromAgent(ctx, e)
 		p.Milliseconds = time.Since(start).Milliseconds()
 		if p.OK = err == nil; err != nil {
 			p.Problem = err.Error()
@@ -116,7 +116,7 @@ func probeContext(ctx stdcontext.Context, f *cli.Factory, name string) []probeRe
 	return list
 }
 
-func (p *probeResult) queryAgent(ctx stdcontext.Context, e agentconn.Endpoint) error {
+func (p *probeResult) fillFromAgent(ctx stdcontext.Context, e agentconn.Endpoint) error {
 	ctx, cancel := stdcontext.WithTimeout(ctx, probeTimeout)
 	defer cancel()
 	var self struct {

@@ -99,7 +99,7 @@ func TestEnteredToken(t *testing.T) {
 	}
 	o := &options{f: f, once: true}
 	for _, to := range []page.Switch{{Token: "entered"}, {Datacenter: "dc2"}} {
-		s, err := o.switchSession(initial, to)
+		s, err := o.openSessionForSwitch(initial, to)
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -111,7 +111,7 @@ ctl dash --print-schema > dashboard.schema.json`,
 }
 
 func (o *options) run(ctx context.Context, cmd *cobra.Command, args []string) error {
-	defer deferGC()()
+	defer relaxGCDuringStartup()()
 	if o.schema { // before the settings are read, because the schema helps to correct them
 		return o.writeSchema()
 	}
@@ -119,7 +119,7 @@ func (o *options) run(ctx context.Context, cmd *cobra.Command, args []string) er
 	if err != nil {
 		return err
 	}
-	keys, err := set.buildKeyMap()
+	keys, err := set.buildKeyBindings()
 	if err != nil {
 		return err
 	}
@@ -143,16 +143,18 @@ func (o *options) run(ctx context.Context, cmd *cobra.Command, args []string) er
 	if mode == modeFullScreen {
 		o.faults = tui.NewPanicCollector()
 	}
-	session, err := o.openSession(target, target.Datacenter, start.Interest())
+	session, err := o.startClusterSession(target, target.Datacenter, start.Interest())
 	if err != nil {
 		return err
 	}
-	c := tui.Config{Session: session, Start: start, Keys: keys, Looks: o.resolveAppearance(set), Contexts: o.listContexts(target), Filters: set.Filters, Columns: set.allColumns(), Commands: set.buildCommands(), Editor: o.editorCommand(), Clipboard: o.clipboardCommand(runtime.GOOS, exec.LookPath),
-		DraftDir: o.stateDir("drafts"), NoMouse: o.noMouse || set.NoMouse, Panics: o.faults, ReportDir: o.stateDir("reports"),
+	c := tui.Config{Session: session, Start: start, Keys: keys, Looks: o.resolveAppearance(set), Contexts: o.listContexts(target), Filters: set.Filters, Columns: set.allColumns(), Commands: set.buildCustomCommands(), Editor: o.editorCommand(), Clipboard: o.clipboardCommand(runtime.GOOS, exec.LookPath),
+		DraftDir: o.userStateDir("drafts"), NoMouse: o.noMouse || set.NoMouse, Panics: o.faults, ReportDir: o.userStateDir("reports"),
 		Version:  "ctl " + o.f.Build.Version + " " + o.f.Build.Commit,
-		Connect:  func(to page.Switch) (tui.Session, error) { return o.switchSession(target, to) },
+		Connect:  func(to page.Switch) (tui.Session, error) { return o.openSessionForSwitch(target, to) },
 		ReadKeys: o.readKVRange,
-		Survey:   func(ctx context.Context, name string) *source.Overview { return o.surveyContext(ctx, target, name) }}
+		Survey: func(ctx context.Context, name string) *source.Overview {
+			return o.fetchContextOverview(ctx, target, name)
+		}}
 	return o.runInMode(ctx, c, mode)
 }
 
@@ -176,9 +178,9 @@ func (o *options) selectDisplayMode() displayMode {
 	return modeFullScreen
 }
 
-// deferGC lets the heap grow during startup, when the dashboard allocates a few megabytes of rows and frees little
+// relaxGCDuringStartup lets the heap grow during startup, when the dashboard allocates a few megabytes of rows and frees little
 // while the operator waits. The returned function restores the GC setting early.
-func deferGC() (restore func()) {
+func relaxGCDuringStartup() (restore func()) {
 	const percent, start = 800, 2 * time.Second
 	before := debug.SetGCPercent(percent)
 	t := time.AfterFunc(start, func() {
@@ -196,7 +198,7 @@ func (o *options) runInMode(ctx context.Context, c tui.Config, mode displayMode)
 	s := o.f.Streams
 	switch mode {
 	case modeOnce:
-		return o.printOnce(ctx, c)
+		return o.printScreenOnce(ctx, c)
 	case modePlain:
 		if err := tui.RunLineMode(ctx, c, tui.Streams{In: s.In, Out: s.Out}); err != nil {
 			return cli.Failf("Error showing the dashboard: %w", err)
@@ -227,8 +229,8 @@ func (o *options) runInMode(ctx context.Context, c tui.Config, mode displayMode)
 // pipeWidth is the screen width for output to a pipe or file. It is large enough that no text is truncated.
 const pipeWidth = 400
 
-// printOnce prints the screen once, as text or data.
-func (o *options) printOnce(ctx context.Context, c tui.Config) error {
+// printScreenOnce prints the screen once, as text or data.
+func (o *options) printScreenOnce(ctx context.Context, c tui.Config) error {
 	ctx, stop := context.WithTimeout(ctx, tui.OnceTimeout)
 	defer stop()
 	if !o.f.Streams.ColorOut() {
@@ -242,7 +244,7 @@ func (o *options) printOnce(ctx context.Context, c tui.Config) error {
 		}
 		err = tui.PrintOnce(ctx, c, o.f.Streams.Out, tui.AsScreen, width)
 	} else {
-		err = o.printData(ctx, c)
+		err = o.printScreenAsData(ctx, c)
 	}
 	if err != nil {
 		return cli.Failf("Error showing the dashboard: %w", err)
@@ -250,8 +252,8 @@ func (o *options) printOnce(ctx context.Context, c tui.Config) error {
 	return nil
 }
 
-// printData prints the screen's content as data: the rows of a list, or the whole document for other screens.
-func (o *options) printData(ctx context.Context, c tui.Config) error {
+// printScreenAsData prints the screen's content as data: the rows of a list, or the whole document for other screens.
+func (o *options) printScreenAsData(ctx context.Context, c tui.Config) error {
 	var b bytes.Buffer
 	if err := tui.PrintOnce(ctx, c, &b, tui.AsJSON, 0); err != nil {
 		return err
@@ -288,8 +290,8 @@ func closeSession(c tui.Config) {
 	}
 }
 
-// openSession starts watching a cluster, fetching the first screen's data first.
-func (o *options) openSession(t *agentconn.Target, datacenter string, in source.Interest) (tui.Session, error) {
+// startClusterSession starts watching a cluster, fetching the first screen's data first.
+func (o *options) startClusterSession(t *agentconn.Target, datacenter string, in source.Interest) (tui.Session, error) {
 	conf := newWatcherConfig(t, datacenter)
 	conf.NoStream, conf.ReadOnly = o.noStream, t.ReadOnly
 	if o.readOnly {
@@ -321,8 +323,8 @@ func (o *options) openSession(t *agentconn.Target, datacenter string, in source.
 // settleDelay is the time in which the first rows are drawn.
 const settleDelay = 200 * time.Millisecond
 
-// switchSession opens a session for another context or datacenter. The initial context keeps the command's settings.
-func (o *options) switchSession(initial *agentconn.Target, to page.Switch) (tui.Session, error) {
+// openSessionForSwitch opens a session for another context or datacenter. The initial context keeps the command's settings.
+func (o *options) openSessionForSwitch(initial *agentconn.Target, to page.Switch) (tui.Session, error) {
 	t := initial
 	if to.Context != "" && to.Context != page.NoContext && to.Context != initial.Context {
 		o.mu.Lock()
@@ -341,7 +343,7 @@ func (o *options) switchSession(initial *agentconn.Target, to page.Switch) (tui.
 		o.tokens[t.Context] = to.Token
 		o.mu.Unlock()
 	}
-	return o.openSession(o.withEnteredToken(t), cmp.Or(to.Datacenter, t.Datacenter), source.Interest{})
+	return o.startClusterSession(o.withEnteredToken(t), cmp.Or(to.Datacenter, t.Datacenter), source.Interest{})
 }
 
 // withEnteredToken returns t with the token that the operator entered for its context, if any.
@@ -393,21 +395,21 @@ func (o *options) readKVRange(ctx context.Context, r source.KeyRange) (keys []so
 	return keys, err
 }
 
-// surveyContext checks a context's health. The initial context uses the command's settings; others are checked without
+// fetchContextOverview checks a context's health. The initial context uses the command's settings; others are checked without
 // running a token command.
-func (o *options) surveyContext(ctx context.Context, initial *agentconn.Target, name string) *source.Overview {
+func (o *options) fetchContextOverview(ctx context.Context, initial *agentconn.Target, name string) *source.Overview {
 	t := initial
 	if name != initial.Context && name != page.NoContext {
 		var err error
-		if t, err = o.resolveTargetQuietly(name); err != nil {
+		if t, err = o.cachedTargetNoPrompt(name); err != nil {
 			return &source.Overview{At: time.Now(), Problem: &source.Problem{Text: err.Error(), At: time.Now()}}
 		}
 	}
 	return watcher.ReadOverview(ctx, newWatcherConfig(o.withEnteredToken(t), t.Datacenter))
 }
 
-// resolveTargetQuietly returns the cached target of a context that is only surveyed, not opened.
-func (o *options) resolveTargetQuietly(name string) (*agentconn.Target, error) {
+// cachedTargetNoPrompt returns the cached target of a context that is only surveyed, not opened.
+func (o *options) cachedTargetNoPrompt(name string) (*agentconn.Target, error) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	if t := o.targets[name]; t != nil {

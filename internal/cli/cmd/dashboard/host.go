@@ -42,8 +42,8 @@ func (o *options) clipboardCommand(goos string, lookPath func(name string) (path
 	return nil
 }
 
-// stateDir returns the named directory for files that must survive a restart, such as drafts and reports.
-func (o *options) stateDir(name string) string {
+// userStateDir returns the named directory for files that must survive a restart, such as drafts and reports.
+func (o *options) userStateDir(name string) string {
 	if dir := o.getenv("XDG_STATE_HOME"); filepath.IsAbs(dir) {
 		return filepath.Join(dir, "ctl", name)
 	}

@@ -102,21 +102,21 @@ func (s *settings) readAndValidate() error {
 		return fmt.Errorf("%s:%d: %w; known are %s", s.file, decodeErrorLine(data, err), err, formatSettingNames())
 	}
 	if s.Theme != "" && !slices.Contains(ui.ThemeNames(), s.Theme) {
-		return fmt.Errorf("%s:%d: theme: unknown theme %q: use one of %s", s.file, s.lineOfKey("theme"), s.Theme, strings.Join(ui.ThemeNames(), ", "))
+		return fmt.Errorf("%s:%d: theme: unknown theme %q: use one of %s", s.file, s.lineOfJSONKey("theme"), s.Theme, strings.Join(ui.ThemeNames(), ", "))
 	}
 	for _, name := range slices.Sorted(maps.Keys(s.Filters)) {
 		if name == "" || strings.ContainsAny(name, " @") || strings.TrimSpace(s.Filters[name]) == "" {
-			return fmt.Errorf("%s:%d: filters: %q: the name must not contain spaces or @, and the filter must not be empty", s.file, s.lineOfKey(name), name)
+			return fmt.Errorf("%s:%d: filters: %q: the name must not contain spaces or @, and the filter must not be empty", s.file, s.lineOfJSONKey(name), name)
 		}
 	}
 	for _, list := range slices.Sorted(maps.Keys(s.Columns)) {
 		if err := pages.ValidateColumns(list, s.columnsForList(list)); err != nil {
-			return fmt.Errorf("%s:%d: columns: %s: %w", s.file, s.lineOfKey(list), list, err)
+			return fmt.Errorf("%s:%d: columns: %s: %w", s.file, s.lineOfJSONKey(list), list, err)
 		}
 	}
 	for _, name := range slices.Sorted(maps.Keys(s.Commands)) {
-		if _, err := s.buildCommand(name); err != nil {
-			return fmt.Errorf("%s:%d: commands: %s: %w", s.file, s.lineOfKey(name), name, err)
+		if _, err := s.buildCustomCommand(name); err != nil {
+			return fmt.Errorf("%s:%d: commands: %s: %w", s.file, s.lineOfJSONKey(name), name, err)
 		}
 	}
 	return nil
@@ -139,8 +139,8 @@ func (s *settings) allColumns() map[string][]pages.Column {
 	return out
 }
 
-// buildCommand returns the named custom command, or an error if it is invalid.
-func (s *settings) buildCommand(name string) (command.Command, error) {
+// buildCustomCommand returns the named custom command, or an error if it is invalid.
+func (s *settings) buildCustomCommand(name string) (command.Command, error) {
 	c := s.Commands[name]
 	out := command.Command{Name: name, Key: c.Key, Help: c.Help, Kinds: c.On, Confirm: c.Confirm, Writes: c.Writes, Terminal: c.Output == "terminal"}
 	switch {
@@ -163,30 +163,30 @@ func (s *settings) buildCommand(name string) (command.Command, error) {
 	return command.New(out, c.Run)
 }
 
-// buildCommands returns all custom commands, sorted by name. They have already been validated.
-func (s *settings) buildCommands() []command.Command {
+// buildCustomCommands returns all custom commands, sorted by name. They have already been validated.
+func (s *settings) buildCustomCommands() []command.Command {
 	var out []command.Command
 	for _, name := range slices.Sorted(maps.Keys(s.Commands)) {
-		if c, err := s.buildCommand(name); err == nil {
+		if c, err := s.buildCustomCommand(name); err == nil {
 			out = append(out, c)
 		}
 	}
 	return out
 }
 
-// buildKeyMap returns the shortcuts for actions and custom commands.
-func (s *settings) buildKeyMap() (*ui.KeyMap, error) {
+// buildKeyBindings returns the shortcuts for actions and custom commands.
+func (s *settings) buildKeyBindings() (*ui.KeyMap, error) {
 	k, err := pages.DefaultKeys().Rebind(s.Keys)
 	if err != nil {
-		return nil, cli.Failf("%s:%d: %w", s.file, s.lineOfKey("keys"), err)
+		return nil, cli.Failf("%s:%d: %w", s.file, s.lineOfJSONKey("keys"), err)
 	}
 	var commandBindings []ui.Binding
 	taken := map[[2]string]string{} // by key and kind
-	for _, c := range s.buildCommands() {
+	for _, c := range s.buildCustomCommands() {
 		for _, kind := range append(slices.Clone(c.Kinds), "")[:max(1, len(c.Kinds))] {
 			for _, other := range []string{taken[[2]string{c.Key, kind}], taken[[2]string{c.Key, ""}]} {
 				if other != "" {
-					return nil, cli.Failf("%s:%d: commands: %s: key %q already runs %s; only commands for different kinds of objects can share a key", s.file, s.lineOfKey(c.Name), c.Name, c.Key, other)
+					return nil, cli.Failf("%s:%d: commands: %s: key %q already runs %s; only commands for different kinds of objects can share a key", s.file, s.lineOfJSONKey(c.Name), c.Name, c.Key, other)
 				}
 			}
 			taken[[2]string{c.Key, kind}] = c.Name
@@ -201,13 +201,13 @@ func (s *settings) buildKeyMap() (*ui.KeyMap, error) {
 		commandBindings = append(commandBindings, ui.Binding{Action: ui.CommandAction(c.Name), Keys: []string{c.Key}, Help: help, Mutates: c.Writes})
 	}
 	if k, err = k.WithCommands(commandBindings); err != nil {
-		return nil, cli.Failf("%s:%d: commands: %w; change the key of the action with \"keys\"", s.file, s.lineOfKey("commands"), err)
+		return nil, cli.Failf("%s:%d: commands: %w; change the key of the action with \"keys\"", s.file, s.lineOfJSONKey("commands"), err)
 	}
 	return k, nil
 }
 
-// lineOfKey returns the number of the first line that contains name in quotes.
-func (s *settings) lineOfKey(name string) int {
+// lineOfJSONKey returns the number of the first line that contains name in quotes.
+func (s *settings) lineOfJSONKey(name string) int {
 	return 1 + bytes.Count(s.data[:max(0, bytes.Index(s.data, []byte(`"`+name+`"`)))], []byte("\n"))
 }
 

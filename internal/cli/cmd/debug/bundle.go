@@ -128,9 +128,9 @@ func (b *bundle) writeFile(name string, data []byte) error {
 	return errors.Join(err, w.Close())
 }
 
-// writeIndexes writes index.json and scrubbed.json. They are small and exempt from the size limit, because the bundle
+// writeIndexAndScrubReport writes index.json and scrubbed.json. They are small and exempt from the size limit, because the bundle
 // cannot be interpreted without them.
-func (b *bundle) writeIndexes() error {
+func (b *bundle) writeIndexAndScrubReport() error {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	found := b.scrubber.redactions
@@ -151,9 +151,9 @@ func (b *bundle) writeIndexes() error {
 	return nil
 }
 
-// writeArchive packs the directory into target, which must not exist, and removes the directory. The
+// archiveAndRemoveDir packs the directory into target, which must not exist, and removes the directory. The
 // archive appears atomically.
-func (b *bundle) writeArchive(target string) (err error) {
+func (b *bundle) archiveAndRemoveDir(target string) (err error) {
 	tmpPath := target + ".part"
 	f, err := os.OpenFile(tmpPath, os.O_CREATE|os.O_EXCL|os.O_WRONLY, 0o600)
 	if err != nil {

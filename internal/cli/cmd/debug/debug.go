@@ -117,8 +117,8 @@ ctl debug -capture metrics,logs -archive=false`,
 	return cmd
 }
 
-// validate checks the flags and returns the size limit.
-func (o *options) validate() (int64, error) {
+// validateAndParseMaxSize checks the flags and returns the size limit.
+func (o *options) validateAndParseMaxSize() (int64, error) {
 	invalid := func(format string, args ...any) (int64, error) {
 		return 0, cli.Failf("Capture validation failed: "+format, args...)
 	}
@@ -161,7 +161,7 @@ func parseSize(text string) (int64, error) {
 func (o *options) shouldCapture(target string) bool { return slices.Contains(o.capture, target) }
 
 func (o *options) run(ctx context.Context) error {
-	size, err := o.validate()
+	size, err := o.validateAndParseMaxSize()
 	if err != nil {
 		return err
 	}
@@ -177,7 +177,7 @@ func (o *options) run(ctx context.Context) error {
 	if err != nil && !agentconn.IsStatusError(err) {
 		return cli.Failf("Error querying the agent: %w", err)
 	}
-	o.initIndex(b, self)
+	o.initBundleIndex(b, self)
 	target, err := o.createOutputDir(b)
 	if err != nil {
 		return err
@@ -191,12 +191,12 @@ func (o *options) run(ctx context.Context) error {
 	return o.saveBundle(b, target)
 }
 
-// initIndex fills in the index with data about the agent and the capture.
-func (o *options) initIndex(b *bundle, self []byte) {
+// initBundleIndex fills in the index with data about the agent and the capture.
+func (o *options) initBundleIndex(b *bundle, agentSelfJSON []byte) {
 	var agent struct {
 		Config struct{ Version, NodeName, Datacenter string }
 	}
-	_ = json.Unmarshal(self, &agent) // missing data is shown as unknown
+	_ = json.Unmarshal(agentSelfJSON, &agent) // missing data is shown as unknown
 	b.index = bundleIndex{
 		AgentVersion: agent.Config.Version, Node: agent.Config.NodeName, Datacenter: agent.Config.Datacenter,
 		ToolVersion: o.f.Build.Version, Interval: o.interval.String(), Duration: o.duration.String(),
@@ -291,12 +291,12 @@ func (o *options) captureAll(outer context.Context, b *bundle) {
 			})
 		}
 	}
-	o.captureIntervals(ctx, b, profiles, recordError)
+	o.captureMetricsAndProfiles(ctx, b, profiles, recordError)
 	profiling.Wait() // they started with the capture and are about to finish
 }
 
-// captureIntervals captures metrics and profiles once per interval.
-func (o *options) captureIntervals(ctx context.Context, b *bundle, profiles bool, recordError func(string, error)) {
+// captureMetricsAndProfiles captures metrics and profiles once per interval.
+func (o *options) captureMetricsAndProfiles(ctx context.Context, b *bundle, profiles bool, recordError func(string, error)) {
 	var metrics *fileWriter
 	if o.shouldCapture("metrics") {
 		w, err := b.createFile("metrics.json")
@@ -342,20 +342,20 @@ func (o *options) printf(format string, args ...any) {
 	_, _ = fmt.Fprintf(o.f.Streams.Out, format+"\n", args...)
 }
 
-// fetchWithTimeout reads at most limit+1 bytes of a response, so that an oversized one does not fit into the bundle.
-func (o *options) fetchWithTimeout(ctx context.Context, limit int64, path string, query url.Values) ([]byte, error) {
+// fetchWithTimeout reads at most maxBytes+1 bytes of a response, so that an oversized one does not fit into the bundle.
+func (o *options) fetchWithTimeout(ctx context.Context, maxBytes int64, path string, query url.Values) ([]byte, error) {
 	ctx, cancel := context.WithTimeoutCause(ctx, requestTimeout, fmt.Errorf("no response within %v", requestTimeout))
 	defer cancel()
-	return o.fetchBody(ctx, limit, path, query)
+	return o.fetchBody(ctx, maxBytes, path, query)
 }
 
-func (o *options) fetchBody(ctx context.Context, limit int64, path string, query url.Values) ([]byte, error) {
+func (o *options) fetchBody(ctx context.Context, maxBytes int64, path string, query url.Values) ([]byte, error) {
 	resp, err := o.conn.API().Open(ctx, http.MethodGet, path, query, nil)
 	if err != nil {
 		return nil, err
 	}
 	defer resp.Body.Close()
-	return io.ReadAll(io.LimitReader(resp.Body, limit+1))
+	return io.ReadAll(io.LimitReader(resp.Body, maxBytes+1))
 }
 
 func (o *options) captureJSON(ctx context.Context, b *bundle, file, path string, query url.Values) error {
@@ -416,7 +416,7 @@ func (o *options) saveBundle(b *bundle, target string) error {
 		}
 		return errors.Join(cli.Failf("Nothing could be captured: %w", err), os.RemoveAll(b.dir))
 	}
-	if err := b.writeIndexes(); err != nil {
+	if err := b.writeIndexAndScrubReport(); err != nil {
 		return cli.Failf("Error completing the capture: %w; the captured data is in %s", err, b.dir)
 	}
 	if o.archive {
@@ -452,7 +452,7 @@ func (o *options) archiveWithProgress(b *bundle, target string) error {
 	}
 	b.bar = o.progress.Start(work)
 	defer b.bar.Stop()
-	return b.writeArchive(target)
+	return b.archiveAndRemoveDir(target)
 }
 
 func allFilesEmpty(files []bundleFile) bool {

@@ -58,7 +58,7 @@ var (
 	base64Run    = lazyregexp.New(`[A-Za-z0-9+/]+={0,2}`)
 )
 
-func (s *scrubber) recordRedaction(file, location, kind string) string {
+func (s *scrubber) recordAndGetPlaceholder(file, location, kind string) string {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if r := (redaction{file, location, kind}); !slices.Contains(s.redactions[max(0, len(s.redactions)-8):], r) {
@@ -78,13 +78,13 @@ func (s *scrubber) addKnownSecret(secret string) {
 }
 
 func (s *scrubber) scrubText(file, location, text string) string {
-	text = privateKey().ReplaceAllStringFunc(text, func(string) string { return s.recordRedaction(file, location, "private key") })
+	text = privateKey().ReplaceAllStringFunc(text, func(string) string { return s.recordAndGetPlaceholder(file, location, "private key") })
 	s.mu.Lock()
 	known := s.knownSecrets
 	s.mu.Unlock()
 	for _, secret := range known {
 		if strings.Contains(text, secret) {
-			text = strings.ReplaceAll(text, secret, s.recordRedaction(file, location, "known secret"))
+			text = strings.ReplaceAll(text, secret, s.recordAndGetPlaceholder(file, location, "known secret"))
 		}
 	}
 	for _, r := range scrubRules {
@@ -94,7 +94,7 @@ func (s *scrubber) scrubText(file, location, text string) string {
 		if !looksLikeGossipKey(run) {
 			return run
 		}
-		return s.recordRedaction(file, location, "key in base64")
+		return s.recordAndGetPlaceholder(file, location, "key in base64")
 	})
 }
 
@@ -107,7 +107,7 @@ func (s *scrubber) applyRule(r scrubRule, file, location, text string) string {
 			continue
 		}
 		out.WriteString(text[at:m[4]])
-		out.WriteString(s.recordRedaction(file, location, r.kind))
+		out.WriteString(s.recordAndGetPlaceholder(file, location, r.kind))
 		at = m[5]
 	}
 	return out.String() + text[at:]
@@ -165,7 +165,7 @@ func (s *scrubber) scrubValue(file, location string, v any, isSecret bool) any {
 		}
 	case json.Number:
 		if isSecret {
-			return s.recordRedaction(file, location, "named secret")
+			return s.recordAndGetPlaceholder(file, location, "named secret")
 		}
 	case string:
 		switch {
@@ -174,7 +174,7 @@ func (s *scrubber) scrubValue(file, location string, v any, isSecret bool) any {
 			if strings.ContainsAny(v, "0123456789") {
 				s.addKnownSecret(v)
 			}
-			return s.recordRedaction(file, location, "named secret")
+			return s.recordAndGetPlaceholder(file, location, "named secret")
 		default:
 			return s.scrubText(file, location, v)
 		}
@@ -219,11 +219,11 @@ func (l *lineScrubber) scrubLine(line string) string {
 		switch {
 		case end != nil:
 			l.inKey = false
-			return l.s.recordRedaction(l.file, location, "private key") + l.s.scrubText(l.file, location, line[end[1]:])
+			return l.s.recordAndGetPlaceholder(l.file, location, "private key") + l.s.scrubText(l.file, location, line[end[1]:])
 		case keyLine().MatchString(line):
-			return l.s.recordRedaction(l.file, location, "private key")
+			return l.s.recordAndGetPlaceholder(l.file, location, "private key")
 		case keyLineInLog().MatchString(line):
-			line = keyLineInLog().ReplaceAllLiteralString(line, l.s.recordRedaction(l.file, location, "private key"))
+			line = keyLineInLog().ReplaceAllLiteralString(line, l.s.recordAndGetPlaceholder(l.file, location, "private key"))
 			return l.s.scrubText(l.file, location, line)
 		}
 		l.inKey = false

@@ -184,8 +184,8 @@ func pollUntilSuccess(ctx context.Context, what string, try func() error) error 
 	}
 }
 
-// leaderAgent returns the cluster's leader, or the first server if the leader is unknown.
-func (c *cluster) leaderAgent(client *api.Client) *agent {
+// leaderOrFirstServer returns the cluster's leader, or the first server if the leader is unknown.
+func (c *cluster) leaderOrFirstServer(client *api.Client) *agent {
 	address, err := client.Status().Leader()
 	if host, _, splitErr := net.SplitHostPort(address); err == nil && splitErr == nil {
 		for _, a := range c.agents {

@@ -73,7 +73,7 @@ func (o *options) run(ctx context.Context, command []string) (err error) {
 	running, err := o.client.Agent().Self()
 	switch {
 	case err != nil || running["Config"]["Datacenter"] != datacenter:
-		return o.runCluster(ctx, command)
+		return o.runDemoCluster(ctx, command)
 	case len(command) > 0:
 		return o.execUserCommand(ctx, command)
 	}
@@ -116,8 +116,8 @@ func (o *options) dashboardCommandLine() string {
 	return o.f.BinaryName + " dash -http-addr=" + entryNode.httpURL()
 }
 
-// runCluster runs the demo until ctx is done or command exits.
-func (o *options) runCluster(ctx context.Context, command []string) (err error) {
+// runDemoCluster runs the demo until ctx is done or command exits.
+func (o *options) runDemoCluster(ctx context.Context, command []string) (err error) {
 	dir, err := os.MkdirTemp("", "ctl-demo-")
 	if err != nil {
 		return err
@@ -125,7 +125,7 @@ func (o *options) runCluster(ctx context.Context, command []string) (err error) 
 	defer func() { err = errors.Join(err, os.RemoveAll(dir)) }()
 	s := &shop{client: o.client, startedAt: time.Now()}
 	defer s.close()
-	if err := s.startServers(); err != nil {
+	if err := s.startHealthEndpoints(); err != nil {
 		return err
 	}
 	signalCtx := ctx
@@ -141,7 +141,7 @@ func (o *options) runCluster(ctx context.Context, command []string) (err error) 
 	if err := c.startAgents(ctx); err != nil {
 		return err
 	}
-	if err := o.seedCluster(ctx); err != nil {
+	if err := o.seedAndAwaitChecks(ctx); err != nil {
 		if signalCtx.Err() != nil {
 			return cli.ErrInterrupted
 		}
@@ -150,22 +150,22 @@ func (o *options) runCluster(ctx context.Context, command []string) (err error) 
 	c.ready.Store(true)
 	for _, t := range lockTasks {
 		for _, n := range t.nodes {
-			c.wg.Go(func() { t.holdLock(ctx, n) })
+			c.wg.Go(func() { t.keepAcquiringLock(ctx, n) })
 		}
 	}
 	if len(command) > 0 {
 		return o.execUserCommand(ctx, command)
 	}
-	if err := o.printInstructions(c.leaderAgent(o.client), dir); err != nil {
+	if err := o.printInstructions(c.leaderOrFirstServer(o.client), dir); err != nil {
 		return err
 	}
 	<-ctx.Done()
 	return nil
 }
 
-// seedCluster waits for a leader, writes the KV keys and config entries, puts a node into maintenance mode, and waits
+// seedAndAwaitChecks waits for a leader, writes the KV keys and config entries, puts a node into maintenance mode, and waits
 // until every check has run.
-func (o *options) seedCluster(ctx context.Context) error {
+func (o *options) seedAndAwaitChecks(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, startTimeout)
 	defer cancel()
 	for _, pair := range seedKV {

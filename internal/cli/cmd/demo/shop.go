@@ -157,8 +157,8 @@ type shop struct {
 	servers   []*http.Server
 }
 
-// startServers starts the HTTP servers. If it fails, close must still be called.
-func (s *shop) startServers() error {
+// startHealthEndpoints starts the HTTP servers. If it fails, close must still be called.
+func (s *shop) startHealthEndpoints() error {
 	for _, svc := range services {
 		if svc.health == nil {
 			continue

@@ -71,7 +71,7 @@ func (a *caState) signingIntermediate() *x509.Certificate {
 	return nil
 }
 
-func checkCA(c *clusterState) []finding {
+func checkConnectCA(c *clusterState) []finding {
 	a := c.ca
 	if a == nil {
 		return nil
@@ -79,8 +79,8 @@ func checkCA(c *clusterState) []finding {
 	var list []finding
 	fix := "Rotate it: `ctl connect ca rotate`, docs/how-to/rotate-the-root.md."
 	if a.isSecondary() {
-		if !c.datacenters.isSuspended(a.datacenter, a.primary) { // suspension has its own finding
-			list = a.checkSecondary(c.now)
+		if !c.datacenters.isReplicationSuspended(a.datacenter, a.primary) { // suspension has its own finding
+			list = a.checkSecondaryDCSigning(c.now)
 		}
 		fix = "Rotate it in the primary datacenter: `ctl connect ca rotate -datacenter " + a.primary + "`, docs/how-to/rotate-the-root.md."
 	}
@@ -92,8 +92,8 @@ func checkCA(c *clusterState) []finding {
 	return list
 }
 
-// checkSecondary reports why a secondary datacenter cannot sign certificates that the others accept, now or soon.
-func (a *caState) checkSecondary(now time.Time) []finding {
+// checkSecondaryDCSigning reports why a secondary datacenter cannot sign certificates that the others accept, now or soon.
+func (a *caState) checkSecondaryDCSigning(now time.Time) []finding {
 	fix := fmt.Sprintf("Join the servers to those of %s (retry_join_wan), or restore the connection to them (8300/tcp). With access control, the servers need a replication token with operator = \"write\" (acl.tokens.replication). `ctl monitor` on the leader shows the reason.", a.primary)
 	var evidence []string
 	if a.primaryErr != nil {

@@ -22,12 +22,12 @@ const (
 
 // allChecks lists the checks in report order.
 var allChecks = []func(*clusterState) []finding{
-	checkIsolatedAgents, checkAgents, checkLeader, checkGossipKeys, checkNameConflicts, checkServerCount, checkStalePeers, checkMembers, checkServers, checkGossipConnectivity, checkMembershipAgreement, checkJoin, checkVersions,
-	checkClocks, plainGossip.findExposedAgents, checkRemoteScriptChecks, plainHTTP.findExposedAgents, checkBrowserAccess, unverifiedRPC.findExposedAgents, unverifiedHTTPS.findExposedAgents, checkCertificates, checkDisks,
-	checkServices, checkBlockedRegistrations, checkSubsets, checkSnapshots, checkDatacenters, checkPeerings,
+	checkIsolatedAgents, checkUnreachableAgents, checkLeader, checkGossipKeys, checkNameConflicts, checkTooFewServers, checkStaleRaftPeers, checkFailedMembers, checkAutopilotHealth, checkGossipConnectivity, checkMembershipAgreement, checkRetryJoinAddresses, checkMixedVersions,
+	checkClockSkew, plainGossip.findExposedAgents, checkRemoteScriptChecks, plainHTTP.findExposedAgents, checkBrowserAccess, unverifiedRPC.findExposedAgents, unverifiedHTTPS.findExposedAgents, checkCertificateExpiry, checkDisks,
+	checkServiceHealth, checkBlockedRegistrations, checkEmptyServiceSubsets, checkScheduledSnapshots, checkFederatedDatacenters, checkPeerings,
 }
 
-func checkAgents(c *clusterState) []finding {
+func checkUnreachableAgents(c *clusterState) []finding {
 	var list []finding
 	for _, v := range c.views {
 		if v.err != nil && v.explicit {
@@ -80,12 +80,12 @@ func checkLeader(c *clusterState) []finding {
 		}}
 	case len(leaders) == 1:
 		return nil
-	case !slices.ContainsFunc(c.localDCViews(), func(v *agentView) bool { return !v.isClientWithoutServer() || v.filtered || len(v.members) > 1 }):
+	case !slices.ContainsFunc(c.localDCViews(), func(v *agentView) bool { return !v.isClientCutOffFromServers() || v.filtered || len(v.members) > 1 }):
 		return []finding{{
 			critical, "join", c.localDCViews()[0].nodeName(), c.localDCViews()[0].nodeName() + " has not joined a cluster, so it knows no server.", without,
 			"Run `ctl join ADDRESS` with the address of any member, and add the servers to retry_join so that it joins after a restart.",
 		}}
-	case !slices.ContainsFunc(c.localDCViews(), func(v *agentView) bool { return !v.isClientWithoutServer() }):
+	case !slices.ContainsFunc(c.localDCViews(), func(v *agentView) bool { return !v.isClientCutOffFromServers() }):
 		return []finding{{
 			critical, "leader", "", "No server answers the agents that were queried, so the state of the cluster is unknown.", without,
 			"Restore their connections to the servers: gossip (8301) and server RPC (8300). To see the state of the cluster, query a server (-addr).",
@@ -117,16 +117,16 @@ func (c *clusterState) diagnoseNoLeader(evidence []string) finding {
 	voters, alive, need := c.servers.Voters, c.servers.Alive, c.servers.QuorumSize()
 	var missing []string
 	for _, s := range c.servers.Missing {
-		m := c.memberForPeer(s)
-		switch exitEvidence := c.exited[peerName(s, m)]; {
+		m := c.memberForRaftPeer(s)
+		switch exitEvidence := c.exited[raftPeerName(s, m)]; {
 		case m == nil && c.raftFrom.filtered:
-			missing = append(missing, fmt.Sprintf("%s (%s) does not answer the other servers", peerName(s, m), s.Address))
+			missing = append(missing, fmt.Sprintf("%s (%s) does not answer the other servers", raftPeerName(s, m), s.Address))
 		case !isAlive(m):
-			missing = append(missing, fmt.Sprintf("%s (%s) is %s according to %s", peerName(s, m), s.Address, memberStatusName(m), c.raftFrom.nameAndAddress()))
+			missing = append(missing, fmt.Sprintf("%s (%s) is %s according to %s", raftPeerName(s, m), s.Address, memberStatusName(m), c.raftFrom.nameAndAddress()))
 		case exitEvidence != nil:
 			missing = append(missing, exitEvidence...)
 		default:
-			missing = append(missing, fmt.Sprintf("%s (%s) does not answer the other servers, although gossip reports it alive", peerName(s, m), s.Address))
+			missing = append(missing, fmt.Sprintf("%s (%s) does not answer the other servers, although gossip reports it alive", raftPeerName(s, m), s.Address))
 		}
 	}
 	if alive >= need {
@@ -137,7 +137,7 @@ func (c *clusterState) diagnoseNoLeader(evidence []string) finding {
 	f.Check = "quorum"
 	f.Summary = fmt.Sprintf("No quorum: %d of %d voting servers alive, %d needed; writes are not possible.", alive, c.servers.Wanted, need)
 	f.Evidence = append(f.Evidence, missing...)
-	if from := c.raftFrom; !from.seesOtherLiveMembers() && len(from.joinFailures()) > 0 {
+	if from := c.raftFrom; !from.mayHaveOtherLiveMembers() && len(from.joinFailures()) > 0 {
 		f.Fix = fmt.Sprintf("Check whether the other servers are running. If they are, correct retry_join of %s, or open the gossip port (8301, TCP and UDP) between them. Otherwise restart", from.nodeName())
 	} else {
 		f.Fix = "Start"
@@ -156,8 +156,8 @@ func (c *clusterState) hasLeader() bool {
 
 func isAlive(m *consulapi.AgentMember) bool { return m != nil && m.Status == statusAlive }
 
-// memberForPeer returns the member that corresponds to a Raft peer, or nil.
-func (c *clusterState) memberForPeer(s *health.Server) *consulapi.AgentMember {
+// memberForRaftPeer returns the member that corresponds to a Raft peer, or nil.
+func (c *clusterState) memberForRaftPeer(s *health.Server) *consulapi.AgentMember {
 	var byAddress *consulapi.AgentMember
 	for _, m := range c.raftFrom.members {
 		if m.Tags["role"] != api.RoleServer {
@@ -176,8 +176,8 @@ func (c *clusterState) memberForPeer(s *health.Server) *consulapi.AgentMember {
 // raftID returns a server's Raft ID: its raft_id tag if set, otherwise its node ID.
 func raftID(m *consulapi.AgentMember) string { return cmp.Or(m.Tags["raft_id"], m.Tags["id"]) }
 
-// replacementForPeer returns the live server at the address of a Raft peer that is no longer a member, or nil.
-func (c *clusterState) replacementForPeer(s *health.Server) *consulapi.AgentMember {
+// replacementForRaftPeer returns the live server at the address of a Raft peer that is no longer a member, or nil.
+func (c *clusterState) replacementForRaftPeer(s *health.Server) *consulapi.AgentMember {
 	for _, m := range c.raftFrom.members {
 		if m.Tags["role"] == api.RoleServer && isAlive(m) && net.JoinHostPort(m.Addr, m.Tags["port"]) == s.Address {
 			return m
@@ -186,7 +186,7 @@ func (c *clusterState) replacementForPeer(s *health.Server) *consulapi.AgentMemb
 	return nil
 }
 
-func peerName(s *health.Server, m *consulapi.AgentMember) string {
+func raftPeerName(s *health.Server, m *consulapi.AgentMember) string {
 	switch {
 	case m != nil:
 		return m.Name
@@ -207,19 +207,19 @@ func memberStatusName(m *consulapi.AgentMember) string {
 	return "in an unknown state"
 }
 
-// checkStalePeers finds Raft peers that no longer exist: they count towards the quorum but never
-// vote. A failed member may return; checkMembers reports it.
-func checkStalePeers(c *clusterState) []finding {
+// checkStaleRaftPeers finds Raft peers that no longer exist: they count towards the quorum but never
+// vote. A failed member may return; checkFailedMembers reports it.
+func checkStaleRaftPeers(c *clusterState) []finding {
 	if c.servers == nil {
 		return nil
 	}
 	var list []finding
 	for _, s := range c.servers.Raft {
-		m := c.memberForPeer(s)
+		m := c.memberForRaftPeer(s)
 		if m != nil && (m.Status == statusAlive || m.Status == statusFailed) || m == nil && c.raftFrom.filtered {
 			continue
 		}
-		if by := c.replacementForPeer(s); m == nil && by != nil {
+		if by := c.replacementForRaftPeer(s); m == nil && by != nil {
 			list = append(list, finding{
 				warning, "stale-peer", by.Name, fmt.Sprintf("%s was replaced: the new server is joining Raft, and the old peer still counts towards the quorum.", by.Name),
 				[]string{fmt.Sprintf("raft has %s at %s (voter: %t)", s.ID, s.Address, s.Voter), fmt.Sprintf("the server there now has id %s", raftID(by))},
@@ -229,12 +229,12 @@ func checkStalePeers(c *clusterState) []finding {
 		}
 		fix := "If it is running, it cannot join: check its gossip key and the gossip port (8301). If it is permanently lost"
 		if c.hasLeader() {
-			fix += ", remove it: " + removePeerAdvice(s.ID)
+			fix += ", remove it: " + removeRaftPeerAdvice(s.ID)
 		} else {
 			fix += ", " + restoreQuorumAdvice
 		}
 		list = append(list, finding{
-			warning, "stale-peer", peerName(s, m), fmt.Sprintf("%s is a Raft peer, but no running server: it counts towards the quorum and never votes.", peerName(s, m)),
+			warning, "stale-peer", raftPeerName(s, m), fmt.Sprintf("%s is a Raft peer, but no running server: it counts towards the quorum and never votes.", raftPeerName(s, m)),
 			[]string{fmt.Sprintf("raft has %s at %s (voter: %t)", s.ID, s.Address, s.Voter), fmt.Sprintf("it is %s according to %s", memberStatusName(m), c.raftFrom.nameAndAddress())},
 			fix + ".",
 		})
@@ -242,11 +242,11 @@ func checkStalePeers(c *clusterState) []finding {
 	return list
 }
 
-func checkMembers(c *clusterState) []finding {
+func checkFailedMembers(c *clusterState) []finding {
 	var list []finding
 	for _, o := range c.memberReports {
 		exitEvidence := c.exited[o.member.Name]
-		if exitEvidence == nil && (len(o.failed) == 0 || o.hasDisagreement()) || c.keyMismatchAt(o.member.Addr) != nil {
+		if exitEvidence == nil && (len(o.failed) == 0 || o.hasDisagreement()) || c.gossipKeyMismatchAt(o.member.Addr) != nil {
 			continue
 		}
 		m := o.member
@@ -276,7 +276,7 @@ func checkMembers(c *clusterState) []finding {
 			if id := raftID(m); id != "" && c.servers != nil && slices.ContainsFunc(c.servers.Raft, func(s *health.Server) bool { return s.ID == id }) {
 				f.Evidence = append(f.Evidence, "it is still a Raft peer and counts towards the quorum")
 				if c.hasLeader() {
-					f.Fix += ", and if it remains a Raft peer " + removePeerAdvice(id)
+					f.Fix += ", and if it remains a Raft peer " + removeRaftPeerAdvice(id)
 				} else {
 					f.Fix = fmt.Sprintf("Restart the agent on %s with its data directory, or restore its network connection. If it is permanently lost, %s", m.Name, restoreQuorumAdvice)
 				}
@@ -310,7 +310,7 @@ func isOnlyHeartbeatLate(s, leader consulapi.AutopilotServer) bool {
 		s.LastTerm == leader.LastTerm && leader.LastIndex <= s.LastIndex+maxTrailingLogs
 }
 
-func checkServers(c *clusterState) []finding {
+func checkAutopilotHealth(c *clusterState) []finding {
 	if c.autopilot == nil {
 		return nil
 	}
@@ -354,7 +354,7 @@ func checkServers(c *clusterState) []finding {
 	return list
 }
 
-func checkVersions(c *clusterState) []finding {
+func checkMixedVersions(c *clusterState) []finding {
 	builds := map[string][]string{}
 	from := c.reachableViews()[0]
 	for _, m := range from.members {

@@ -17,7 +17,7 @@ import (
 const reprobeRounds = 2
 
 // repeatFailedProbes repeats each failed probe, from both sides if both agents were queried. A member that responds to
-// no agent is not a gossip problem; checkMembers reports it.
+// no agent is not a gossip problem; checkFailedMembers reports it.
 func (o *options) repeatFailedProbes(ctx context.Context, c *clusterState) {
 	c.reprobeStart = time.Now()
 	wanted := map[*agentView][]string{}

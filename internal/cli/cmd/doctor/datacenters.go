@@ -28,7 +28,7 @@ type datacenterReports struct {
 
 // readDatacenters reads the reports through the first agent that reaches a server.
 func (o *options) readDatacenters(ctx context.Context, views []*agentView) (d datacenterReports) {
-	i := slices.IndexFunc(views, func(v *agentView) bool { return !v.isClientWithoutServer() })
+	i := slices.IndexFunc(views, func(v *agentView) bool { return !v.isClientCutOffFromServers() })
 	if i < 0 {
 		return d
 	}
@@ -58,8 +58,8 @@ func (o *options) readDatacenters(ctx context.Context, views []*agentView) (d da
 	return d
 }
 
-// checkDatacenters reports WAN-federated datacenters that are unusable.
-func checkDatacenters(c *clusterState) []finding {
+// checkFederatedDatacenters reports WAN-federated datacenters that are unusable.
+func checkFederatedDatacenters(c *clusterState) []finding {
 	var list []finding
 	if len(c.localDCViews()) == 0 {
 		return nil
@@ -71,7 +71,7 @@ func checkDatacenters(c *clusterState) []finding {
 		}
 		if f := unreachableDCFinding(localDC, d); f != nil {
 			if d.RoundTrip == nil {
-				f.Evidence = append(f.Evidence, c.describeStaleReplicas(d.Name)...)
+				f.Evidence = append(f.Evidence, c.describeStaleDCReplicas(d.Name)...)
 			}
 			list = append(list, *f)
 		} else if d.RoundTrip != nil && d.Leader == "" {
@@ -86,7 +86,7 @@ func checkDatacenters(c *clusterState) []finding {
 			}
 		}
 	}
-	return slices.Concat(list, checkSuspendedReplication(c), checkReplicationLag(c))
+	return slices.Concat(list, checkSuspendedReplication(c), checkDatacenterReplication(c))
 }
 
 // unreachableDCFinding returns a finding if the servers in from cannot reach some servers in to, or nil.
@@ -120,11 +120,11 @@ func unreachableDCFinding(from string, to *health.Datacenter) *finding {
 // maxReplicationLag is the lag at which a replica of another datacenter's data is reported.
 const maxReplicationLag = time.Minute
 
-// describeStaleReplicas describes the replicas that are failing because their source datacenter is unreachable.
-func (c *clusterState) describeStaleReplicas(from string) (list []string) {
+// describeStaleDCReplicas describes the replicas that are failing because their source datacenter is unreachable.
+func (c *clusterState) describeStaleDCReplicas(sourceDC string) (list []string) {
 	for _, d := range c.datacenters.known {
 		for _, replica := range d.Replicas {
-			if replica.From == from && replica.Error != "" {
+			if replica.From == sourceDC && replica.Error != "" {
 				list = append(list, fmt.Sprintf("the copy of %s in %s is %v old", replica.What, d.Name, secondsToDuration(replica.Lag)))
 			}
 		}
@@ -136,8 +136,8 @@ func secondsToDuration(s float64) time.Duration {
 	return time.Duration(s * float64(time.Second)).Round(time.Second)
 }
 
-// checkReplicationLag reports replication that is failing or lagging, unless its source is unreachable.
-func checkReplicationLag(c *clusterState) []finding {
+// checkDatacenterReplication reports replication that is failing or lagging, unless its source is unreachable.
+func checkDatacenterReplication(c *clusterState) []finding {
 	var list []finding
 	unreachable := map[string]bool{}
 	for _, d := range c.datacenters.known {
@@ -146,7 +146,7 @@ func checkReplicationLag(c *clusterState) []finding {
 	for _, d := range c.datacenters.known {
 		for _, replica := range d.Replicas {
 			lag := secondsToDuration(replica.Lag)
-			if unreachable[replica.From] || c.datacenters.isSuspended(d.Name, replica.From) || replica.Error == "" && lag < maxReplicationLag {
+			if unreachable[replica.From] || c.datacenters.isReplicationSuspended(d.Name, replica.From) || replica.Error == "" && lag < maxReplicationLag {
 				continue
 			}
 			f := finding{

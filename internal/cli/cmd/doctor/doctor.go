@@ -164,7 +164,7 @@ func (o *options) run(ctx context.Context) error {
 		r.Findings = append(l.findings, r.Findings...)
 		r.Unchecked = append(l.unchecked, r.Unchecked...)
 	}
-	r.finalize()
+	r.sortAndSetStatus()
 	view := findingView
 	if len(r.Unknown) > 0 {
 		view.Empty = "No findings, but the state is unknown."
@@ -202,8 +202,8 @@ func (r *report) addQueriedAgents(c *clusterState) {
 	}
 }
 
-// finalize sorts the findings and sets Status and Healthy. Empty lists become [] instead of null in JSON.
-func (r *report) finalize() {
+// sortAndSetStatus sorts the findings and sets Status and Healthy. Empty lists become [] instead of null in JSON.
+func (r *report) sortAndSetStatus() {
 	slices.SortStableFunc(r.Findings, func(a, b finding) int {
 		return slices.Index(severities, a.Severity) - slices.Index(severities, b.Severity)
 	})

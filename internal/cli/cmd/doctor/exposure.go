@@ -8,8 +8,8 @@ import (
 	"strings"
 )
 
-// isPublicAddress reports whether other hosts can reach an address, based on the address alone.
-func isPublicAddress(address string) bool {
+// isNonLoopbackAddress reports whether other hosts can reach an address, based on the address alone.
+func isNonLoopbackAddress(address string) bool {
 	if strings.HasPrefix(address, "unix:") || strings.HasPrefix(address, "/") || address == "" {
 		return false
 	}
@@ -26,8 +26,8 @@ func isPublicAddress(address string) bool {
 	return host != "localhost"
 }
 
-func filterPublicAddresses(addresses []string) []string {
-	return slices.DeleteFunc(slices.Clone(addresses), func(a string) bool { return !isPublicAddress(a) })
+func nonLoopbackAddresses(addresses []string) []string {
+	return slices.DeleteFunc(slices.Clone(addresses), func(a string) bool { return !isNonLoopbackAddress(a) })
 }
 
 // exposureCheck describes an agent interface that may be exposed to the network without protection.
@@ -59,7 +59,7 @@ var (
 			if v.self.Stats["serf_lan"]["encrypted"] != "false" {
 				return nil
 			}
-			return filterPublicAddresses([]string{v.settings.serfAddr})
+			return nonLoopbackAddresses([]string{v.settings.serfAddr})
 		},
 		summary:  "Gossip of %s is not encrypted: anyone who can reach its port can join the cluster and read the traffic.",
 		evidence: "%s has no gossip key and uses gossip address %s",
@@ -67,7 +67,7 @@ var (
 	}
 	plainHTTP = exposureCheck{
 		severity: warning, check: "http",
-		exposedAt: func(v *agentView) []string { return filterPublicAddresses(v.settings.httpAddrs) },
+		exposedAt: func(v *agentView) []string { return nonLoopbackAddresses(v.settings.httpAddrs) },
 		summary:   "The HTTP API of %s is open to the network, without TLS.",
 		evidence:  "%s listens for HTTP at %s",
 		fix:       "Let HTTP listen on loopback only (client_addr or addresses.http = \"127.0.0.1\"), and open ports.https with certificates for others: docs/how-to/tls-cluster.md.",
@@ -90,7 +90,7 @@ var (
 			if https := v.settings.tls.HTTPS; https.CertFile == "" || https.VerifyIncoming || v.settings.needsToken() {
 				return nil
 			}
-			return filterPublicAddresses(v.settings.httpsAddrs)
+			return nonLoopbackAddresses(v.settings.httpsAddrs)
 		},
 		summary:  "The HTTPS API of %s does not require client certificates.",
 		evidence: "%s has verify_incoming off for https, at %s",
@@ -103,9 +103,9 @@ func checkRemoteScriptChecks(c *clusterState) []finding {
 	var list []finding
 	for _, v := range c.reachableViews() {
 		s := v.settings
-		open := filterPublicAddresses(s.httpAddrs)
+		open := nonLoopbackAddresses(s.httpAddrs)
 		if !s.tls.HTTPS.VerifyIncoming {
-			open = append(open, filterPublicAddresses(s.httpsAddrs)...)
+			open = append(open, nonLoopbackAddresses(s.httpsAddrs)...)
 		}
 		if !s.remoteScripts || len(open) == 0 {
 			continue

@@ -13,7 +13,7 @@ const (
 	minProvenSkew = time.Second
 )
 
-func checkClocks(c *clusterState) []finding {
+func checkClockSkew(c *clusterState) []finding {
 	var skewed []*agentView
 	known := 0
 	for _, v := range c.reachableViews() {
@@ -64,7 +64,7 @@ const (
 	expiryRenewing = 6 * time.Hour
 )
 
-func checkCertificates(c *clusterState) []finding {
+func checkCertificateExpiry(c *clusterState) []finding {
 	var list []finding
 	for _, v := range c.reachableViews() {
 		if v.expiry == nil {
@@ -80,12 +80,12 @@ func checkCertificates(c *clusterState) []finding {
 			list = append(list, certExpiryFinding(left, urgent, v.nodeName(), "The TLS certificate of "+v.nodeName(), v.nameAndAddress()+" reports it as agent.tls.cert.expiry", fix))
 		}
 	}
-	return append(list, checkCA(c)...)
+	return append(list, checkConnectCA(c)...)
 }
 
-func certExpiryFinding(remaining, urgent time.Duration, subject, what, evidence, fix string) finding {
+func certExpiryFinding(remaining, criticalBelow time.Duration, subject, what, evidence, fix string) finding {
 	f := finding{warning, "certificate", subject, fmt.Sprintf("%s ends in %s.", what, formatDaysOrHours(remaining)), []string{evidence}, fix}
-	if remaining < urgent || remaining <= 0 {
+	if remaining < criticalBelow || remaining <= 0 {
 		f.Severity = critical
 	}
 	if remaining <= 0 {
@@ -146,11 +146,11 @@ func (c *clusterState) diskErrorEvidence(v *agentView) []string {
 }
 
 // diskFindings checks the disk of a node's data directory, as measured by reporter.
-func diskFindings(node, reporter string, server bool, d *api.DataDirInfo) []finding {
+func diskFindings(node, reporter string, isServer bool, d *api.DataDirInfo) []finding {
 	var list []finding
 	freeSpace := fmt.Sprintf("%s has %s of %s free at %s", reporter, formatBytes(d.FreeBytes), formatBytes(d.TotalBytes), d.Path)
 	loss := ""
-	if server {
+	if isServer {
 		loss = " A server that cannot write its log acknowledges no writes, and cannot be leader."
 	}
 	switch {

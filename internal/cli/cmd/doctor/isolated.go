@@ -17,11 +17,11 @@ type isolatedAgent struct {
 func (c *clusterState) detectIsolatedAgents() {
 	for _, v := range c.reachableViews() {
 		failures := v.joinFailures()
-		if v.excluded || v.gossipDiagnosis() == nil || v.seesOtherLiveMembers() || len(failures) == 0 {
+		if v.excluded || v.gossipDiagnosis() == nil || v.mayHaveOtherLiveMembers() || len(failures) == 0 {
 			continue
 		}
 		reason := v.joinRejectionReason()
-		if reason == "" && (v.leader != "" || len(v.members) > 1 || v.localMemberTags()["cluster"] != "") {
+		if reason == "" && (v.leader != "" || len(v.members) > 1 || v.ownGossipTags()["cluster"] != "") {
 			continue // it has a cluster, possibly as its last member
 		}
 		v.excluded = true
@@ -59,7 +59,7 @@ func checkIsolatedAgents(c *clusterState) []finding {
 		default:
 			f.Summary = o.nodeName() + " has not joined a cluster: none of the addresses in its retry_join answers."
 			f.Fix = "Correct the addresses in retry_join: they must be those of running servers; `ctl join ADDRESS` joins one without a restart. If an address is correct, start the agent there or open its gossip port (8301, TCP and UDP)."
-			if expect := o.localMemberTags()["expect"]; expect != "" {
+			if expect := o.ownGossipTags()["expect"]; expect != "" {
 				f.Evidence = append(f.Evidence, "bootstrap_expect is "+expect)
 				f.Fix += " If there is no cluster yet: it starts as soon as bootstrap_expect servers have found each other."
 			}
@@ -69,8 +69,8 @@ func checkIsolatedAgents(c *clusterState) []finding {
 	return list
 }
 
-// localMemberTags returns the gossip tags that the agent publishes.
-func (v *agentView) localMemberTags() map[string]string {
+// ownGossipTags returns the gossip tags that the agent publishes.
+func (v *agentView) ownGossipTags() map[string]string {
 	for _, m := range v.members {
 		if m.Name == v.nodeName() {
 			return m.Tags
@@ -79,7 +79,7 @@ func (v *agentView) localMemberTags() map[string]string {
 	return nil
 }
 
-// removePeerAdvice returns the command that removes a Raft peer, with a warning about data loss.
-func removePeerAdvice(id string) string {
+// removeRaftPeerAdvice returns the command that removes a Raft peer, with a warning about data loss.
+func removeRaftPeerAdvice(id string) string {
 	return "`ctl operator raft remove-peer -id " + id + "`. Its data_dir may contain the only copy of some writes: keep it, and save them first as described in docs/how-to/recover.md"
 }

@@ -31,9 +31,9 @@ type keyMismatch struct {
 	evidence      []string
 }
 
-// detectKeyMismatches finds agents that cannot join because of their gossip key, using their own reports and the
+// detectGossipKeyMismatches finds agents that cannot join because of their gossip key, using their own reports and the
 // rejections that other agents report.
-func (c *clusterState) detectKeyMismatches() {
+func (c *clusterState) detectGossipKeyMismatches() {
 	c.keyMismatchByHost = map[netip.Addr]*keyMismatch{}
 	mismatchFor := func(host netip.Addr) *keyMismatch {
 		k := c.keyMismatchByHost[host]
@@ -45,7 +45,7 @@ func (c *clusterState) detectKeyMismatches() {
 		return k
 	}
 	for _, v := range c.reachableViews() {
-		v.detectLocalKeyMismatch(mismatchFor)
+		v.detectOwnGossipKeyMismatch(mismatchFor)
 	}
 	for _, v := range c.reachableViews() {
 		if v.gossipDiagnosis() == nil || v.excluded {
@@ -54,7 +54,7 @@ func (c *clusterState) detectKeyMismatches() {
 		for _, r := range v.gossipDiagnosis().Rejected {
 			host, err := netip.ParseAddr(r.Host)
 			ago := time.Duration(r.SecondsAgo * float64(time.Second))
-			if err != nil || ago > maxKeyRejectionAge || ago > maxKeyRejectionAgeIfJoined && v.hasLiveMemberAt(host) ||
+			if err != nil || ago > maxKeyRejectionAge || ago > maxKeyRejectionAgeIfJoined && v.hasOtherLiveMemberAt(host) ||
 				r.Reason != api.RejectedOtherKey && r.Reason != api.RejectedNoLocalKey && r.Reason != api.RejectedNoRemoteKey {
 				continue
 			}
@@ -67,7 +67,7 @@ func (c *clusterState) detectKeyMismatches() {
 				times = "time"
 			}
 			k.evidence = append(k.evidence, fmt.Sprintf("%s refused gossip from %s %d %s, most recently %s ago: %s",
-				v.nameAndAddress(), r.Host, r.Count, times, formatSeconds(r.SecondsAgo), describeKeyRejection(r.Reason)))
+				v.nameAndAddress(), r.Host, r.Count, times, formatSeconds(r.SecondsAgo), describeGossipKeyRejection(r.Reason)))
 		}
 	}
 	if len(c.keyMismatches) == 0 {
@@ -75,7 +75,7 @@ func (c *clusterState) detectKeyMismatches() {
 	}
 	for _, v := range c.reachableViews() {
 		for _, m := range v.members {
-			k := c.keyMismatchAt(m.Addr)
+			k := c.gossipKeyMismatchAt(m.Addr)
 			if k == nil {
 				continue
 			}
@@ -87,7 +87,7 @@ func (c *clusterState) detectKeyMismatches() {
 	}
 }
 
-func describeKeyRejection(reason string) string {
+func describeGossipKeyRejection(reason string) string {
 	switch reason {
 	case api.RejectedNoLocalKey:
 		return "it is encrypted, and this agent has no key"
@@ -98,9 +98,9 @@ func describeKeyRejection(reason string) string {
 	}
 }
 
-// detectLocalKeyMismatch records a mismatch if the agent itself cannot join because of its gossip key.
-func (v *agentView) detectLocalKeyMismatch(mismatchFor func(netip.Addr) *keyMismatch) {
-	if v.gossipDiagnosis() == nil || v.seesOtherLiveMembers() {
+// detectOwnGossipKeyMismatch records a mismatch if the agent itself cannot join because of its gossip key.
+func (v *agentView) detectOwnGossipKeyMismatch(mismatchFor func(netip.Addr) *keyMismatch) {
+	if v.gossipDiagnosis() == nil || v.mayHaveOtherLiveMembers() {
 		return
 	}
 	addr, ok := v.advertiseAddr()
@@ -124,7 +124,7 @@ func (v *agentView) detectLocalKeyMismatch(mismatchFor func(netip.Addr) *keyMism
 	}
 }
 
-func (v *agentView) seesOtherLiveMembers() bool {
+func (v *agentView) mayHaveOtherLiveMembers() bool {
 	return v.filtered || slices.ContainsFunc(v.members, func(m *consulapi.AgentMember) bool { return m.Name != v.nodeName() && m.Status == statusAlive })
 }
 
@@ -139,16 +139,16 @@ func (v *agentView) advertiseAddr() (netip.Addr, bool) {
 	return netip.Addr{}, false
 }
 
-// hasLiveMemberAt reports whether the agent lists another live member at host.
-func (v *agentView) hasLiveMemberAt(host netip.Addr) bool {
+// hasOtherLiveMemberAt reports whether the agent lists another live member at host.
+func (v *agentView) hasOtherLiveMemberAt(host netip.Addr) bool {
 	return slices.ContainsFunc(v.members, func(m *consulapi.AgentMember) bool {
 		a, err := netip.ParseAddr(m.Addr)
 		return err == nil && a.Unmap() == host && m.Status == statusAlive && m.Name != v.nodeName()
 	})
 }
 
-// keyMismatchAt returns the key mismatch of the agent at address, or nil.
-func (c *clusterState) keyMismatchAt(address string) *keyMismatch {
+// gossipKeyMismatchAt returns the key mismatch of the agent at address, or nil.
+func (c *clusterState) gossipKeyMismatchAt(address string) *keyMismatch {
 	a, err := netip.ParseAddr(strings.Trim(address, "[]"))
 	if err != nil {
 		return nil
@@ -193,18 +193,18 @@ func capitalizeLeadingThe(s string) string {
 	return s
 }
 
-// checkJoin finds retry_join addresses that belong to no member, because the agent there is down or unreachable. Host
+// checkRetryJoinAddresses finds retry_join addresses that belong to no member, because the agent there is down or unreachable. Host
 // names and cloud providers are not resolved, because another host may resolve them differently. Gossip key problems
 // are reported by checkGossipKeys.
-func checkJoin(c *clusterState) []finding {
+func checkRetryJoinAddresses(c *clusterState) []finding {
 	var list []finding
 	for _, v := range c.reachableViews() {
 		if v.excluded || v.filtered {
 			continue
 		}
-		missing := v.unjoinedRetryAddresses(c)
+		missing := v.nonMemberRetryJoinAddresses(c)
 		failures := v.joinFailures()
-		if len(missing) == 0 && (len(failures) == 0 || v.seesOtherLiveMembers()) {
+		if len(missing) == 0 && (len(failures) == 0 || v.mayHaveOtherLiveMembers()) {
 			continue
 		}
 		f := finding{
@@ -223,9 +223,9 @@ func checkJoin(c *clusterState) []finding {
 	return list
 }
 
-// unjoinedRetryAddresses returns the retry_join addresses that belong to no member, except those with a gossip key
+// nonMemberRetryJoinAddresses returns the retry_join addresses that belong to no member, except those with a gossip key
 // mismatch.
-func (v *agentView) unjoinedRetryAddresses(c *clusterState) []string {
+func (v *agentView) nonMemberRetryJoinAddresses(c *clusterState) []string {
 	if len(v.settings.retryJoin) == 0 {
 		return nil
 	}
@@ -242,7 +242,7 @@ func (v *agentView) unjoinedRetryAddresses(c *clusterState) []string {
 			host = h
 		}
 		a, err := netip.ParseAddr(strings.Trim(host, "[]"))
-		if err == nil && !known[a.Unmap()] && !slices.Contains(missing, address) && c.keyMismatchAt(host) == nil {
+		if err == nil && !known[a.Unmap()] && !slices.Contains(missing, address) && c.gossipKeyMismatchAt(host) == nil {
 			missing = append(missing, address)
 		}
 	}

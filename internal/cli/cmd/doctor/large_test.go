@@ -65,7 +65,7 @@ func TestAllQueriesServersFirst(t *testing.T) {
 func TestIdenticalMembersAreInterned(t *testing.T) {
 	c := makeLargeCluster(100, 3)
 	c.views[2].members[7].Status = statusFailed
-	c.indexViews()
+	c.analyzeAgentViews()
 	for i := range 100 {
 		a, b, other := c.views[0].members[i], c.views[1].members[i], c.views[2].members[i]
 		if a != b || (a == other) != (i != 7) {
@@ -80,7 +80,7 @@ func BenchmarkLargeCluster(b *testing.B) {
 		b.StopTimer()
 		c := makeLargeCluster(5000, maxDiscoveredMembers)
 		b.StartTimer()
-		c.indexViews()
+		c.analyzeAgentViews()
 		if r := runChecks(c); len(r.Findings) == 0 {
 			b.Fatal("nothing was found")
 		}

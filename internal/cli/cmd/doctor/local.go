@@ -121,7 +121,7 @@ func (l *localHost) checkPortsAndDisk(c *clusterState) {
 		return
 	}
 	localAgent := l.findLocalAgent(c)
-	l.checkPorts(localAgent, c)
+	l.checkPortsAvailable(localAgent, c)
 	if localAgent == nil || localAgent.diagnosis == nil {
 		l.checkDataDir()
 	}
@@ -173,9 +173,9 @@ func (l *localHost) listenAddrs() []listenAddr {
 	return list
 }
 
-// checkPorts tries to listen on every port. A port in use is attributed to the agent if the agent responds. If an
+// checkPortsAvailable tries to listen on every port. A port in use is attributed to the agent if the agent responds. If an
 // unidentified process responds, the port is left unchecked.
-func (l *localHost) checkPorts(localAgent *agentView, c *clusterState) {
+func (l *localHost) checkPortsAvailable(localAgent *agentView, c *clusterState) {
 	apiRejected := slices.ContainsFunc(c.views, func(v *agentView) bool {
 		var status consulapi.StatusError
 		return errors.As(v.err, &status) && slices.Contains(l.httpAPIAddresses(), v.address)
@@ -193,7 +193,7 @@ func (l *localHost) checkPorts(localAgent *agentView, c *clusterState) {
 		case errors.Is(err, syscall.EADDRINUSE):
 			f.Summary = fmt.Sprintf("The port %s is in use by another program.", at)
 			f.Fix = fmt.Sprintf("Find it (`ss -lnp -A %s` as root names it) and stop it, or change %s.", p.network, p.key)
-			f.Evidence = []string{err.Error(), l.describeMissingAgent()}
+			f.Evidence = []string{err.Error(), l.describeSilentLocalAgent()}
 		case errors.Is(err, syscall.EADDRNOTAVAIL):
 			f.Summary = fmt.Sprintf("The address %s is not one of this machine.", at)
 			f.Fix = fmt.Sprintf("Change bind_addr, client_addr or %s: `ip address` lists those of this machine.", p.key)
@@ -206,7 +206,7 @@ func (l *localHost) checkPorts(localAgent *agentView, c *clusterState) {
 	}
 }
 
-func (l *localHost) describeMissingAgent() string {
+func (l *localHost) describeSilentLocalAgent() string {
 	if at := l.httpAPIAddresses(); len(at) > 0 {
 		return fmt.Sprintf("no agent named %s answers at %s", l.rt.NodeName, at[0])
 	}

@@ -30,7 +30,7 @@ func (c *clusterState) collectNameConflicts() {
 			if n.SameNodeID && n.FirstSecondsAgo < addressChangeGraceSeconds {
 				continue
 			}
-			if addr, ok := v.advertiseAddr(); ok && parseHostIP(n.Rejected) == addr && !v.seesOtherLiveMembers() {
+			if addr, ok := v.advertiseAddr(); ok && parseHostIP(n.Rejected) == addr && !v.mayHaveOtherLiveMembers() {
 				v.excluded = true
 			}
 			key := [2]string{n.Holder, n.Rejected}

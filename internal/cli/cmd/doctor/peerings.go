@@ -13,7 +13,7 @@ import (
 
 // readPeerings reads the cluster peerings through the first agent that reaches a server.
 func (o *options) readPeerings(ctx context.Context, views []*agentView) (list []*api.Peering, err error) {
-	i := slices.IndexFunc(views, func(v *agentView) bool { return !v.isClientWithoutServer() && v.leader != "" })
+	i := slices.IndexFunc(views, func(v *agentView) bool { return !v.isClientCutOffFromServers() && v.leader != "" })
 	if i < 0 {
 		return nil, nil // other findings report that there is no leader
 	}

@@ -48,7 +48,7 @@ type clusterState struct {
 	// detectExitedMembers.
 	exited map[string][]string
 
-	// Set by indexViews after all agents have been queried.
+	// Set by analyzeAgentViews after all agents have been queried.
 
 	localViews        []*agentView // see localDCViews
 	byNode            map[string]*agentView
@@ -141,8 +141,10 @@ func (v *agentView) hasACLsEnabled() bool {
 	return v.settings.acl || state != "" && state != "disabled"
 }
 
-// isClientWithoutServer reports whether the agent is a client that gets no response from any server.
-func (v *agentView) isClientWithoutServer() bool { return v.leaderErr != nil && !v.self.Config.Server }
+// isClientCutOffFromServers reports whether the agent is a client that gets no response from any server.
+func (v *agentView) isClientCutOffFromServers() bool {
+	return v.leaderErr != nil && !v.self.Config.Server
+}
 
 // nameAndAddress returns the agent's name and the address used to query it.
 func (v *agentView) nameAndAddress() string { return fmt.Sprintf("%s (%s)", v.nodeName(), v.address) }
@@ -152,17 +154,17 @@ func (c *clusterState) reachableViews() []*agentView {
 	return slices.DeleteFunc(slices.Clone(c.views), func(v *agentView) bool { return v.err != nil })
 }
 
-// queryCluster queries all agents. If no agent address is configured, it uses localAddrs, if any. It fails only if no
-// agent can be queried, and then still returns the data it has.
-func (o *options) queryCluster(ctx context.Context, localAddrs []string) (*clusterState, error) {
+// queryCluster queries all agents. If no agent address is configured, it uses fallbackAddrs, if any. It fails only if
+// no agent can be queried, and then still returns the data it has.
+func (o *options) queryCluster(ctx context.Context, fallbackAddrs []string) (*clusterState, error) {
 	c := &clusterState{now: time.Now()}
 	target, err := o.conn.Target()
 	if err != nil {
 		return c, err
 	}
 	first := target.Endpoints
-	if target.AddressFrom == "default" && len(localAddrs) > 0 {
-		if first, err = o.conn.Endpoints(localAddrs); err != nil {
+	if target.AddressFrom == "default" && len(fallbackAddrs) > 0 {
+		if first, err = o.conn.Endpoints(fallbackAddrs); err != nil {
 			return c, err
 		}
 	}
@@ -170,7 +172,7 @@ func (o *options) queryCluster(ctx context.Context, localAddrs []string) (*clust
 	if err != nil {
 		return c, err
 	}
-	c.addExplicitViews(slices.Concat(first, extra))
+	c.addViewsForEndpoints(slices.Concat(first, extra))
 	o.queryAgents(ctx, c.views)
 	c.dedupeViews()
 	if len(c.reachableViews()) == 0 {
@@ -179,14 +181,14 @@ func (o *options) queryCluster(ctx context.Context, localAddrs []string) (*clust
 	if o.all {
 		o.queryRemainingMembers(ctx, c)
 	}
-	c.indexViews()
+	c.analyzeAgentViews()
 	// Each of these may block on unresponsive servers.
 	var wg sync.WaitGroup
 	wg.Go(func() { o.repeatFailedProbes(ctx, c) })
-	wg.Go(func() { o.readServers(ctx, c) })
-	wg.Go(func() { c.datacenters = o.readDatacenters(ctx, c.viewsWithToken()) })
+	wg.Go(func() { o.readClusterWideState(ctx, c) })
+	wg.Go(func() { c.datacenters = o.readDatacenters(ctx, c.viewsUsingOperatorToken()) })
 	var peeringsErr error
-	wg.Go(func() { c.peerings, peeringsErr = o.readPeerings(ctx, c.viewsWithToken()) })
+	wg.Go(func() { c.peerings, peeringsErr = o.readPeerings(ctx, c.viewsUsingOperatorToken()) })
 	wg.Wait()
 	if peeringsErr != nil {
 		c.markUnchecked("connections to other clusters", peeringsErr)
@@ -195,13 +197,13 @@ func (o *options) queryCluster(ctx context.Context, localAddrs []string) (*clust
 		c.markUnchecked("other datacenters", c.datacenters.err)
 	}
 	c.unknown = append(c.unknown, c.datacenters.unknown...)
-	o.updateLeaders(ctx, c)
+	o.rereadMismatchedLeaders(ctx, c)
 	c.detectExitedMembers()
 	return c, ctx.Err()
 }
 
-// addExplicitViews adds a view for each operator-specified endpoint that has none yet.
-func (c *clusterState) addExplicitViews(endpoints []agentconn.Endpoint) {
+// addViewsForEndpoints adds a view for each operator-specified endpoint that has none yet.
+func (c *clusterState) addViewsForEndpoints(endpoints []agentconn.Endpoint) {
 	for _, e := range endpoints {
 		if !slices.ContainsFunc(c.views, func(v *agentView) bool { return v.address == e.Address }) {
 			c.views = append(c.views, &agentView{address: e.Address, http: e.HTTP, url: e.URL, explicit: true})
@@ -278,9 +280,9 @@ func (c *clusterState) unqueriedMembers() []agentconn.Node {
 	return append(servers, clients...)
 }
 
-// indexViews prepares the data for the checks. Members that several agents report identically are interned, because
+// analyzeAgentViews prepares the data for the checks. Members that several agents report identically are interned, because
 // each of hundreds of agents may list thousands.
-func (c *clusterState) indexViews() {
+func (c *clusterState) analyzeAgentViews() {
 	shared := map[string]*consulapi.AgentMember{}
 	for _, v := range c.reachableViews() {
 		for i, m := range v.members {
@@ -291,7 +293,7 @@ func (c *clusterState) indexViews() {
 			}
 		}
 	}
-	c.detectKeyMismatches()
+	c.detectGossipKeyMismatches()
 	c.collectNameConflicts()
 	c.detectIsolatedAgents()
 	c.byNode = map[string]*agentView{}
@@ -308,9 +310,9 @@ func (c *clusterState) indexViews() {
 // localDCViews returns the views of the agents in the first responding agent's datacenter, except excluded ones.
 func (c *clusterState) localDCViews() []*agentView { return c.localViews }
 
-// viewsWithToken returns the localDCViews that are queried with the operator's token. Through the others, server state
+// viewsUsingOperatorToken returns the localDCViews that are queried with the operator's token. Through the others, server state
 // would be filtered for the anonymous token and look healthy.
-func (c *clusterState) viewsWithToken() []*agentView {
+func (c *clusterState) viewsUsingOperatorToken() []*agentView {
 	return slices.DeleteFunc(slices.Clone(c.localDCViews()), func(v *agentView) bool { return v.delegated })
 }
 
@@ -373,9 +375,9 @@ func (o *options) queryAgent(ctx context.Context, v *agentView) error {
 // must not delay the report on the others.
 const quickTimeout = 1500 * time.Millisecond
 
-// updateLeaders rereads the leader from agents that disagree with the servers, because an election may have finished in
+// rereadMismatchedLeaders rereads the leader from agents that disagree with the servers, because an election may have finished in
 // the meantime.
-func (o *options) updateLeaders(ctx context.Context, c *clusterState) {
+func (o *options) rereadMismatchedLeaders(ctx context.Context, c *clusterState) {
 	if c.servers == nil || c.servers.Leader == nil || c.servers.Leader.Address == "" {
 		return
 	}
@@ -419,10 +421,10 @@ func (o *options) readCertExpiry(ctx context.Context, v *agentView) {
 	}
 }
 
-// readServers reads the state shared by all servers from the first agent that can report it. It prefers agents that
+// readClusterWideState reads the state shared by all servers from the first agent that can report it. It prefers agents that
 // know a leader, because others may be stale, and then servers, because they can respond without a leader.
-func (o *options) readServers(ctx context.Context, c *clusterState) {
-	views := c.viewsWithToken()
+func (o *options) readClusterWideState(ctx context.Context, c *clusterState) {
+	views := c.viewsUsingOperatorToken()
 	slices.SortStableFunc(views, func(a, b *agentView) int {
 		rank := func(v *agentView) int {
 			r := 0
@@ -438,7 +440,7 @@ func (o *options) readServers(ctx context.Context, c *clusterState) {
 	})
 	reasons := map[string]error{}
 	for _, v := range views {
-		if v.isClientWithoutServer() { // each request would wait for its timeout
+		if v.isClientCutOffFromServers() { // each request would wait for its timeout
 			for _, what := range []string{"raft peers", "services", "health of servers"} {
 				reasons[what] = cmp.Or(reasons[what], fmt.Errorf("no server answers %s", v.nodeName()))
 			}
@@ -466,7 +468,7 @@ func (o *options) readServers(ctx context.Context, c *clusterState) {
 			}
 		}
 		if c.subsets == nil {
-			if found, err := o.readSubsets(ctx, v); err != nil {
+			if found, err := o.readServiceSubsets(ctx, v); err != nil {
 				reasons["subsets of services"] = err
 			} else {
 				c.subsets = found
@@ -577,7 +579,7 @@ func (o *options) clientFor(v *agentView, header http.Header) *client.Client {
 	}).WithTimeout(o.timeout)
 }
 
-func parseAgentSettings(debug map[string]json.RawMessage) agentSettings {
+func parseAgentSettings(debugConfig map[string]json.RawMessage) agentSettings {
 	var s agentSettings
 	for name, to := range map[string]any{
 		"HTTPAddrs": &s.httpAddrs, "HTTPSAddrs": &s.httpsAddrs, "AllowWriteHTTPFrom": &s.writeFrom,
@@ -586,7 +588,7 @@ func parseAgentSettings(debug map[string]json.RawMessage) agentSettings {
 		"ACLsEnabled": &s.acl, "ACLResolverSettings": &s.aclDefault,
 	} {
 		// A type mismatch means that different software responded; its data cannot be interpreted.
-		_ = json.Unmarshal(debug[name], to)
+		_ = json.Unmarshal(debugConfig[name], to)
 	}
 	s.serfAddr = strings.TrimPrefix(s.serfAddr, "tcp://")
 	return s
@@ -602,8 +604,8 @@ type clockSkew struct {
 
 // estimateClockSkew compares a Date header, which is truncated to seconds, with the times at which the request was sent
 // and the response received.
-func estimateClockSkew(date string, sent, received time.Time) clockSkew {
-	t, err := http.ParseTime(date)
+func estimateClockSkew(dateHeader string, sent, received time.Time) clockSkew {
+	t, err := http.ParseTime(dateHeader)
 	if err != nil {
 		return clockSkew{}
 	}

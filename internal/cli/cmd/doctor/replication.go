@@ -43,8 +43,8 @@ func (o *options) readSuspendedReplication(ctx context.Context, v *agentView, kn
 	return suspended, unknown
 }
 
-// isSuspended reports whether a datacenter has suspended the replication from source.
-func (d *datacenterReports) isSuspended(datacenter, source string) bool {
+// isReplicationSuspended reports whether a datacenter has suspended the replication from source.
+func (d *datacenterReports) isReplicationSuspended(datacenter, source string) bool {
 	return slices.ContainsFunc(d.suspended[datacenter], func(f api.ForeignError) bool { return strings.EqualFold(f.Datacenter, source) })
 }
 

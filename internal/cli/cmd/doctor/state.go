@@ -15,14 +15,14 @@ func (c *clusterState) summarizeServers() string {
 	}
 	leader := "No leader"
 	if s := c.servers.Leader; s != nil && !c.hasLostQuorum() {
-		leader = "Leader " + peerName(s, c.memberForPeer(s))
+		leader = "Leader " + raftPeerName(s, c.memberForRaftPeer(s))
 	}
 	return leader + clusterhealth.DurationSuffix(c.servers.LeaderFor) + "; " + c.servers.String()
 }
 
-// checkServerCount reports that the cluster has fewer servers than expected after a failed server was removed from
+// checkTooFewServers reports that the cluster has fewer servers than expected after a failed server was removed from
 // Raft. Other checks report voters that are down.
-func checkServerCount(c *clusterState) []finding {
+func checkTooFewServers(c *clusterState) []finding {
 	s := c.servers
 	if s == nil || s.Wanted == s.Voters || c.hasLostQuorum() {
 		return nil
@@ -45,9 +45,9 @@ func checkServerCount(c *clusterState) []finding {
 	return []finding{f}
 }
 
-// checkServices reports services without a healthy instance and failing checks as one finding, and
+// checkServiceHealth reports services without a healthy instance and failing checks as one finding, and
 // maintenance, which is intended, as a note.
-func checkServices(c *clusterState) []finding {
+func checkServiceHealth(c *clusterState) []finding {
 	s := c.services
 	if s == nil {
 		return nil
@@ -76,8 +76,8 @@ func checkServices(c *clusterState) []finding {
 	return list
 }
 
-// checkSnapshots reports that scheduled snapshots fail, or that the last one is too old.
-func checkSnapshots(c *clusterState) []finding {
+// checkScheduledSnapshots reports that scheduled snapshots fail, or that the last one is too old.
+func checkScheduledSnapshots(c *clusterState) []finding {
 	s := c.snapshots
 	if s == nil || s.Level() == health.OK {
 		return nil

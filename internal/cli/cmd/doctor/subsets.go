@@ -36,8 +36,8 @@ type subsetList struct {
 	unread int // subsets beyond maxSubsets
 }
 
-// readSubsets reads the subsets of all services and whether they have instances.
-func (o *options) readSubsets(ctx context.Context, v *agentView) (*subsetList, error) {
+// readServiceSubsets reads the subsets of all services and whether they have instances.
+func (o *options) readServiceSubsets(ctx context.Context, v *agentView) (*subsetList, error) {
 	var resolvers []struct {
 		Name    string
 		Subsets map[string]struct{ Filter string }
@@ -64,15 +64,15 @@ func (o *options) readSubsets(ctx context.Context, v *agentView) (*subsetList, e
 		wg.Go(func() {
 			sem <- struct{}{}
 			defer func() { <-sem }()
-			failed[i] = o.readSubset(ctx, v, s)
+			failed[i] = o.probeSubsetInstances(ctx, v, s)
 		})
 	}
 	wg.Wait()
 	return all, cmp.Or(failed...)
 }
 
-// readSubset reads whether a subset has instances.
-func (o *options) readSubset(ctx context.Context, v *agentView, s *subset) error {
+// probeSubsetInstances reads whether a subset has instances.
+func (o *options) probeSubsetInstances(ctx context.Context, v *agentView, s *subset) error {
 	agent, path := o.clientFor(v, nil), "/v1/health/service/"+url.PathEscape(s.service)
 	hasInstances := func(query url.Values) (bool, error) {
 		var instances []struct{}
@@ -107,9 +107,9 @@ func (o *options) readSubset(ctx context.Context, v *agentView, s *subset) error
 	return nil
 }
 
-// checkSubsets reports subsets without instances. That is a warning if the service's traffic is routed there, and a
+// checkEmptyServiceSubsets reports subsets without instances. That is a warning if the service's traffic is routed there, and a
 // note otherwise: the subset may be prepared for a new version or left over from an old one.
-func checkSubsets(c *clusterState) []finding {
+func checkEmptyServiceSubsets(c *clusterState) []finding {
 	if c.subsets == nil {
 		return nil
 	}

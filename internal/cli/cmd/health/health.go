@@ -75,9 +75,9 @@ ctl health node n2`,
 			case len(args) != 2 || args[1] == "":
 				return cli.Usagef(cmd, "exactly one %s name is required, %d were given", args[0], len(args)-1)
 			case args[0] == "service":
-				return o.runScoped(cmd.Context(), clusterhealth.Scope{Service: args[1]}, fetchServiceChecks)
+				return o.showServiceOrNodeChecks(cmd.Context(), clusterhealth.Scope{Service: args[1]}, fetchServiceChecks)
 			default:
-				return o.runScoped(cmd.Context(), clusterhealth.Scope{Node: args[1]}, fetchNodeChecks)
+				return o.showServiceOrNodeChecks(cmd.Context(), clusterhealth.Scope{Node: args[1]}, fetchNodeChecks)
 			}
 		},
 		ValidArgsFunction: func(cmd *cobra.Command, args []string, typed string) ([]cobra.Completion, cobra.ShellCompDirective) {
@@ -105,8 +105,8 @@ ctl health node n2`,
 // fetchChecksFunc returns the checks of the named service or node. It fails with NotFound if that does not exist.
 type fetchChecksFunc func(client *api.Client, name string, q *api.QueryOptions) (api.HealthChecks, *api.QueryMeta, error)
 
-// runScoped shows the checks of one service or node.
-func (o *options) runScoped(ctx context.Context, scope clusterhealth.Scope, fetch fetchChecksFunc) error {
+// showServiceOrNodeChecks shows the checks of one service or node.
+func (o *options) showServiceOrNodeChecks(ctx context.Context, scope clusterhealth.Scope, fetch fetchChecksFunc) error {
 	client, err := o.conn.Client()
 	if err != nil {
 		return err
@@ -143,20 +143,20 @@ func (o *options) runScoped(ctx context.Context, scope clusterhealth.Scope, fetc
 		if !gaps.Any() {
 			o.conn.ClearIncomplete()
 		}
-		checks := evaluateChecks(list, gaps)
+		checks := withEffectiveStates(list, gaps)
 		slices.SortFunc(checks, compareWorstFirst)
 		seen := health.OK
 		if len(checks) > 0 && checks[0].state == api.HealthCritical {
 			seen = health.Critical
 		}
-		verdict = exitError(gaps.Verdict(seen), cli.UnknownStateError(gaps.String()))
+		verdict = exitErrorForVerdict(gaps.Verdict(seen), cli.UnknownStateError(gaps.String()))
 		return checks, meta, nil
 	})
 	return cmp.Or(err, verdict)
 }
 
-// exitError maps a verdict to the error that sets the command's exit code.
-func exitError(verdict health.Level, ifUnknown error) error {
+// exitErrorForVerdict maps a verdict to the error that sets the command's exit code.
+func exitErrorForVerdict(verdict health.Level, ifUnknown error) error {
 	switch verdict {
 	case health.Critical:
 		return cli.ErrUnhealthy
@@ -181,8 +181,8 @@ func fetchServiceChecks(client *api.Client, name string, q *api.QueryOptions) (a
 	seen := map[string]bool{} // a node's checks occur once for each of its instances
 	for _, i := range instances {
 		for _, c := range i.Checks {
-			if !seen[checkKey(c)] {
-				seen[checkKey(c)] = true
+			if !seen[nodeAndCheckID(c)] {
+				seen[nodeAndCheckID(c)] = true
 				checks = append(checks, c)
 			}
 		}
@@ -205,7 +205,7 @@ func fetchNodeChecks(client *api.Client, name string, q *api.QueryOptions) (api.
 	return checks, meta, nil
 }
 
-func checkKey(c *api.HealthCheck) string { return c.Node + "/" + c.CheckID }
+func nodeAndCheckID(c *api.HealthCheck) string { return c.Node + "/" + c.CheckID }
 
 // evaluatedCheck is a check with its effective state. As in `ctl check`, a failing check counts as maintenance if its
 // node or instance is in maintenance mode.
@@ -214,12 +214,12 @@ type evaluatedCheck struct {
 	state string
 }
 
-func (c evaluatedCheck) key() string { return checkKey(c.HealthCheck) }
+func (c evaluatedCheck) key() string { return nodeAndCheckID(c.HealthCheck) }
 
 // stateUnknown replaces the status of a passing check if that status is stale or out of sync.
 const stateUnknown = "unknown"
 
-func evaluateChecks(list api.HealthChecks, gaps health.Gaps) []evaluatedCheck {
+func withEffectiveStates(list api.HealthChecks, gaps health.Gaps) []evaluatedCheck {
 	all := make([]health.Check, len(list))
 	for i, c := range list {
 		all[i] = health.Check{Node: c.Node, CheckID: c.CheckID, ServiceID: c.ServiceID}
@@ -238,7 +238,7 @@ func evaluateChecks(list api.HealthChecks, gaps health.Gaps) []evaluatedCheck {
 	return checks
 }
 
-func checkReason(c evaluatedCheck) string {
+func shortFailureReason(c evaluatedCheck) string {
 	return health.ShortCheckReason(c.CheckID, c.Output, c.Notes)
 }
 
@@ -270,7 +270,7 @@ var checkView = cli.View[evaluatedCheck]{
 		{Name: "Node", Value: func(c evaluatedCheck) string { return c.Node }},
 		{Name: "Service", Value: func(c evaluatedCheck) string { return c.ServiceID }},
 		{Name: "Check", Value: func(c evaluatedCheck) string { return c.CheckID }},
-		{Name: "Reason", Fit: true, Value: checkReason},
+		{Name: "Reason", Fit: true, Value: shortFailureReason},
 		{Name: "Notes", Wide: true, Value: func(c evaluatedCheck) string { return strings.TrimSpace(c.Notes) }},
 		{Name: "Output", Wide: true, Value: func(c evaluatedCheck) string { return strings.TrimSpace(c.Output) }},
 	},
@@ -302,15 +302,15 @@ func (c *stateCounts) add(state string) {
 	}
 }
 
-// writeSummaryLine writes "12: 10 passing, 2 critical", without states that have no objects. filtered means that
+// writeSummaryLine writes "12: 10 passing, 2 critical", without states that have no objects. aclFiltered means that
 // ACLs may hide more objects.
-func (c stateCounts) writeSummaryLine(w io.Writer, label string, filtered bool) {
-	if filtered && c.Total == 0 {
+func (c stateCounts) writeSummaryLine(w io.Writer, label string, aclFiltered bool) {
+	if aclFiltered && c.Total == 0 {
 		fmt.Fprintf(w, "%-10s unknown\n", label)
 		return
 	}
 	fmt.Fprintf(w, "%-10s %d", label, c.Total)
-	if filtered {
+	if aclFiltered {
 		fmt.Fprint(w, " visible")
 	}
 	separator := ": "

@@ -254,7 +254,7 @@ func TestReasonIsTruncatedOnlyOnTerminals(t *testing.T) {
 }
 
 func TestWorstState(t *testing.T) {
-	if got := worstState(nil); got != api.HealthPassing {
+	if got := worstCheckState(nil); got != api.HealthPassing {
 		t.Errorf("a service without checks is %s", got)
 	}
 }

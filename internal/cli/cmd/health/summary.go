@@ -53,14 +53,14 @@ func (o *options) runClusterSummary(ctx context.Context) error {
 	}
 	verdict := health.OK
 	_, err = cli.ReadDocument(ctx, o.watch, checkView, evaluatedCheck.key, func(q *consulapi.QueryOptions) (cli.Document[evaluatedCheck], *consulapi.QueryMeta, error) {
-		s, meta, err := readSummary(client, o.conn.API().Client, q)
+		s, meta, err := fetchClusterSummary(client, o.conn.API().Client, q)
 		if err != nil {
 			return cli.Document[evaluatedCheck]{}, nil, err
 		}
 		verdict = s.Status
 		return cli.Document[evaluatedCheck]{JSON: s, Head: s.withoutChecks(), Rows: s.NotPassing, Text: func(w io.Writer) error { return s.writeText(w, o.out) }}, meta, nil
 	})
-	return cmp.Or(err, exitError(verdict, cli.ExitWithCode(cli.ExitUnknown, nil)))
+	return cmp.Or(err, exitErrorForVerdict(verdict, cli.ExitWithCode(cli.ExitUnknown, nil)))
 }
 
 // withoutChecks returns the summary without the checks, whose changes a watch reports separately.
@@ -76,9 +76,9 @@ func (s summary) withoutChecks() any {
 // changed.
 const watchPollInterval = 2 * time.Second
 
-// readSummary reads the summary. With an index it first waits until checks have changed or watchPollInterval
+// fetchClusterSummary reads the summary. With an index it first waits until checks have changed or watchPollInterval
 // has passed.
-func readSummary(
+func fetchClusterSummary(
 	client *consulapi.Client, agent *client.Client, q *consulapi.QueryOptions,
 ) (*summary, *consulapi.QueryMeta, error) {
 	s := &summary{
@@ -107,16 +107,16 @@ func readSummary(
 			return nil, nil, cli.Failf("Error reading the leader: %w", err)
 		}
 	}
-	if err := s.readMembers(client, &nonBlocking); err != nil {
+	if err := s.fetchMemberCounts(client, &nonBlocking); err != nil {
 		return nil, nil, cli.Failf("Error reading members: %w", err)
 	}
 	s.gaps = clusterhealth.ReadGaps(q.Context(), agent, clusterhealth.Scope{Datacenter: q.Datacenter}, s.Leader != "")
-	checks := evaluateChecks(all, s.gaps)
+	checks := withEffectiveStates(all, s.gaps)
 	for _, c := range checks {
 		s.Checks.add(c.state)
 	}
-	s.NotPassing = filterNotPassing(checks)
-	if err := s.readServices(client, &nonBlocking, checks); err != nil {
+	s.NotPassing = failingChecksWorstFirst(checks)
+	if err := s.fetchServiceCounts(client, &nonBlocking, checks); err != nil {
 		return nil, nil, cli.Failf("Error reading services: %w", err)
 	}
 	clientFailed := slices.ContainsFunc(s.Clients.Failed, func(node string) bool {
@@ -131,7 +131,7 @@ func readSummary(
 	return s, meta, nil
 }
 
-func filterNotPassing(checks []evaluatedCheck) []evaluatedCheck {
+func failingChecksWorstFirst(checks []evaluatedCheck) []evaluatedCheck {
 	list := []evaluatedCheck{}
 	for _, c := range checks {
 		if c.state != api.Passing && c.state != stateUnknown {
@@ -148,7 +148,7 @@ const (
 	statusFailed = 4
 )
 
-func (s *summary) readMembers(client *consulapi.Client, q *consulapi.QueryOptions) error {
+func (s *summary) fetchMemberCounts(client *consulapi.Client, q *consulapi.QueryOptions) error {
 	members, err := clusterhealth.ListMembers(client, q)
 	if err != nil {
 		return err
@@ -175,10 +175,10 @@ func (s *summary) readMembers(client *consulapi.Client, q *consulapi.QueryOption
 	return nil
 }
 
-// readServices counts services by the worst state of their instances; a service is in maintenance if all of them are. A
+// fetchServiceCounts counts services by the worst state of their instances; a service is in maintenance if all of them are. A
 // node check applies to all services on the node. Services without checks of their own do not appear in checks, so it
 // queries the services of nodes with failing checks.
-func (s *summary) readServices(client *consulapi.Client, q *consulapi.QueryOptions, checks []evaluatedCheck) error {
+func (s *summary) fetchServiceCounts(client *consulapi.Client, q *consulapi.QueryOptions, checks []evaluatedCheck) error {
 	names, _, err := client.Catalog().Services(q)
 	if err != nil {
 		return err
@@ -206,7 +206,7 @@ func (s *summary) readServices(client *consulapi.Client, q *consulapi.QueryOptio
 		}
 	}
 	for name := range names {
-		state := worstState(worst[name])
+		state := worstCheckState(worst[name])
 		if state == api.Maintenance {
 			instances, _, err := client.Health().Service(name, "", false, q)
 			if err != nil {
@@ -225,8 +225,8 @@ func (s *summary) readServices(client *consulapi.Client, q *consulapi.QueryOptio
 	return nil
 }
 
-// worstState returns the worst state of checks, or passing if there are none.
-func worstState(checks []evaluatedCheck) string {
+// worstCheckState returns the worst state of checks, or passing if there are none.
+func worstCheckState(checks []evaluatedCheck) string {
 	if len(checks) == 0 {
 		return api.Passing
 	}
@@ -262,8 +262,8 @@ func (s *summary) writeText(w io.Writer, out *cli.Output) error {
 	return cli.WriteTable(w, out, checkView, s.NotPassing)
 }
 
-func (g memberCounts) writeSummaryLine(w io.Writer, label string, filtered bool) {
-	if filtered && g.Alive+len(g.Failed)+g.Left == 0 {
+func (g memberCounts) writeSummaryLine(w io.Writer, label string, aclFiltered bool) {
+	if aclFiltered && g.Alive+len(g.Failed)+g.Left == 0 {
 		fmt.Fprintf(w, "%-10s unknown\n", label)
 		return
 	}

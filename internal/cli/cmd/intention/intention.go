@@ -34,12 +34,12 @@ var intentionView = cli.View[*api.Intention]{
 	Columns: []cli.Column[*api.Intention]{
 		{Name: "ID", Value: func(i *api.Intention) string { return i.ID }},
 		{Name: "Source", Value: formatSource},
-		{Name: "Action", Value: formatAction},
+		{Name: "Action", Value: formatActionOrPermissionCount},
 		{Name: "Destination", Value: (*api.Intention).DestinationString},
 		{Name: "Precedence", Value: func(i *api.Intention) string { return strconv.Itoa(i.Precedence) }},
 		{Name: "Description", Wide: true, Value: func(i *api.Intention) string { return i.Description }},
 	},
-	Name: intentionKey,
+	Name: sourceAndDestination,
 }
 
 // formatSource returns the source service, as CLUSTER/SERVICE if it belongs to a peer.
@@ -50,19 +50,21 @@ func formatSource(i *api.Intention) string {
 	return i.SourceString()
 }
 
-// intentionKey returns "source => destination", which identifies an intention.
-func intentionKey(i *api.Intention) string { return formatSource(i) + " => " + i.DestinationString() }
+// sourceAndDestination returns "source => destination", which identifies an intention.
+func sourceAndDestination(i *api.Intention) string {
+	return formatSource(i) + " => " + i.DestinationString()
+}
 
-// formatAction returns the intention's action, or the number of its permissions if it has any.
-func formatAction(i *api.Intention) string {
+// formatActionOrPermissionCount returns the intention's action, or the number of its permissions if it has any.
+func formatActionOrPermissionCount(i *api.Intention) string {
 	if n := len(i.Permissions); n > 0 {
 		return strings.TrimSuffix(strings.TrimPrefix(i.String(), i.SourceString()+" => "+i.DestinationString()+" ("), ")")
 	}
 	return string(i.Action)
 }
 
-// readErrorf returns the error of a read-only command. It exits with 2, because check uses 1 for "denied".
-func readErrorf(format string, args ...any) error {
+// noMatchExitErrorf returns the error of a read-only command. It exits with 2, because check uses 1 for "denied".
+func noMatchExitErrorf(format string, args ...any) error {
 	return cli.ExitWithCode(cli.ExitNoMatch, cli.Failf(format, args...))
 }
 
@@ -79,10 +81,10 @@ func newListCommand(f *cli.Factory) *cobra.Command {
 		if err != nil {
 			return err
 		}
-		found, err := cli.Read(cmd.Context(), watch, intentionView, intentionKey, func(q *api.QueryOptions) ([]*api.Intention, *api.QueryMeta, error) {
+		found, err := cli.Read(cmd.Context(), watch, intentionView, sourceAndDestination, func(q *api.QueryOptions) ([]*api.Intention, *api.QueryMeta, error) {
 			list, meta, err := client.Connect().Intentions(q)
 			if err != nil {
-				err = readErrorf("Failed to retrieve the intentions list: %w", err)
+				err = noMatchExitErrorf("Failed to retrieve the intentions list: %w", err)
 			}
 			return list, meta, err
 		})
@@ -120,15 +122,15 @@ func newMatchCommand(f *cli.Factory) *cobra.Command {
 		if *source {
 			by = api.IntentionMatchSource
 		}
-		_, err = cli.ReadDocument(cmd.Context(), watch, intentionView, intentionKey, func(q *api.QueryOptions) (cli.Document[*api.Intention], *api.QueryMeta, error) {
+		_, err = cli.ReadDocument(cmd.Context(), watch, intentionView, sourceAndDestination, func(q *api.QueryOptions) (cli.Document[*api.Intention], *api.QueryMeta, error) {
 			found, meta, err := client.Connect().IntentionMatch(&api.IntentionMatch{By: by, Names: args}, q)
 			if err != nil {
-				return cli.Document[*api.Intention]{}, nil, readErrorf("Error matching the connection: %w", err)
+				return cli.Document[*api.Intention]{}, nil, noMatchExitErrorf("Error matching the connection: %w", err)
 			}
 			list := found[args[0]]
 			return cli.Document[*api.Intention]{JSON: list, Rows: list, Text: func(w io.Writer) error {
 				for _, i := range list {
-					fmt.Fprintf(w, "%s (%s)\n", intentionKey(i), formatAction(i))
+					fmt.Fprintf(w, "%s (%s)\n", sourceAndDestination(i), formatActionOrPermissionCount(i))
 				}
 				return nil
 			}}, meta, nil
@@ -177,14 +179,14 @@ as such. With -path, the command checks a request.`,
 		if isHTTPRequest {
 			query["path"], query["method"], query["header"] = []string{*path}, []string{*method}, *headers
 		}
-		result, err := fetchCheckResult(cmd, conn, query)
+		result, err := fetchIntentionDecision(cmd, conn, query)
 		if err != nil {
-			return readErrorf("Error checking the connection: %w", err)
+			return noMatchExitErrorf("Error checking the connection: %w", err)
 		}
 		if isHTTPRequest && result.Reason == "" {
-			return readErrorf("Error checking the connection: this agent knows no requests, only connections. Leave out -path")
+			return noMatchExitErrorf("Error checking the connection: this agent knows no requests, only connections. Leave out -path")
 		}
-		if err := showCheckResult(out, result, isHTTPRequest); err != nil || result.Allowed {
+		if err := showIntentionDecision(out, result, isHTTPRequest); err != nil || result.Allowed {
 			return err
 		}
 		return cli.ExitWithCode(cli.ExitError, nil)
@@ -192,7 +194,7 @@ as such. With -path, the command checks a request.`,
 	return cmd
 }
 
-func fetchCheckResult(cmd *cobra.Command, conn *cli.Conn, query url.Values) (result checkResult, err error) {
+func fetchIntentionDecision(cmd *cobra.Command, conn *cli.Conn, query url.Values) (result checkResult, err error) {
 	_, err = conn.API().Get(cmd.Context(), "/v1/connect/intentions/check", client.Options{Query: query}, &result)
 	return result, err
 }
@@ -210,7 +212,7 @@ func (e checkResult) displayReason() string {
 	}
 }
 
-func showCheckResult(out *cli.Output, result checkResult, isHTTPRequest bool) error {
+func showIntentionDecision(out *cli.Output, result checkResult, isHTTPRequest bool) error {
 	verdict := "Denied"
 	if result.Allowed {
 		verdict = "Allowed"
@@ -321,7 +323,7 @@ func newDeleteCommand(f *cli.Factory) *cobra.Command {
 		if err != nil {
 			return err
 		}
-		if ok, err := change.Begin("delete the intention %s", intentionKey(i)); !ok || err != nil {
+		if ok, err := change.Begin("delete the intention %s", sourceAndDestination(i)); !ok || err != nil {
 			return err
 		}
 		client, err := conn.Client()
@@ -331,7 +333,7 @@ func newDeleteCommand(f *cli.Factory) *cobra.Command {
 		if _, err := client.Connect().IntentionDeleteExact(i.SourceString(), i.DestinationString(), conn.WriteOptions(cmd.Context())); err != nil {
 			return cli.Failf("Error deleting the intention: %w", err)
 		}
-		return change.Record(intentionKey(i), "Intention deleted.")
+		return change.Record(sourceAndDestination(i), "Intention deleted.")
 	}
 	change = f.Change(cmd, conn)
 	return cmd
@@ -393,7 +395,7 @@ func (c *createOptions) runCreate(cmd *cobra.Command, args []string) error {
 		if err := c.saveIntention(cmd, client.Connect(), i); err != nil {
 			return cli.Failf("Error creating intention %q: %w", i, err)
 		}
-		if err := c.change.Record(intentionKey(i), "Created: %s", i); err != nil {
+		if err := c.change.Record(sourceAndDestination(i), "Created: %s", i); err != nil {
 			return err
 		}
 	}
@@ -449,7 +451,7 @@ func (c *createOptions) saveIntention(cmd *cobra.Command, connect *api.Connect, 
 		return err
 	}
 	if old != nil && !c.replace {
-		return fmt.Errorf("there is already one for %s; -replace replaces it", intentionKey(i))
+		return fmt.Errorf("there is already one for %s; -replace replaces it", sourceAndDestination(i))
 	}
 	if len(i.Meta) == 0 {
 		_, err = connect.IntentionUpsert(i, c.conn.WriteOptions(cmd.Context()))

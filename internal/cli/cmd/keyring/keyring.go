@@ -217,7 +217,7 @@ func (c *keyringOptions) runList(cmd *cobra.Command, out *cli.Output, primaryOnl
 	if err != nil {
 		return cli.Failf("error: %w", err)
 	}
-	return cli.ShowDocument(out, keyView, pools, keyRows(pools, primaryOnly), func(w io.Writer) error { return writePools(w, pools, primaryOnly) })
+	return cli.ShowDocument(out, keyView, pools, gossipKeyRows(pools, primaryOnly), func(w io.Writer) error { return writeKeysByPool(w, pools, primaryOnly) })
 }
 
 func (c *keyringOptions) fetchKeyrings(ctx context.Context, client *api.Client) ([]*api.KeyringResponse, error) {
@@ -244,17 +244,17 @@ var keyView = cli.View[keyRow]{
 	Name: func(r keyRow) string { return r.key },
 }
 
-func keyRows(pools []*api.KeyringResponse, primaryOnly bool) []keyRow {
+func gossipKeyRows(pools []*api.KeyringResponse, primaryOnly bool) []keyRow {
 	var rows []keyRow
 	for _, p := range pools {
-		for _, key := range sortedKeys(p, primaryOnly) {
+		for _, key := range sortedGossipKeys(p, primaryOnly) {
 			rows = append(rows, keyRow{poolName(p), key, p.Keys[key], p.PrimaryKeys[key], p.NumNodes})
 		}
 	}
 	return rows
 }
 
-func sortedKeys(p *api.KeyringResponse, primaryOnly bool) []string {
+func sortedGossipKeys(p *api.KeyringResponse, primaryOnly bool) []string {
 	if primaryOnly {
 		return slices.Sorted(maps.Keys(p.PrimaryKeys))
 	}
@@ -273,7 +273,7 @@ func poolName(p *api.KeyringResponse) string {
 	}
 }
 
-func writePools(w io.Writer, pools []*api.KeyringResponse, primaryOnly bool) error {
+func writeKeysByPool(w io.Writer, pools []*api.KeyringResponse, primaryOnly bool) error {
 	var b strings.Builder
 	for _, p := range pools {
 		fmt.Fprintf(&b, "\n%s:\n", poolName(p))
@@ -284,7 +284,7 @@ func writePools(w io.Writer, pools []*api.KeyringResponse, primaryOnly bool) err
 		if primaryOnly {
 			counts = p.PrimaryKeys
 		}
-		for _, key := range sortedKeys(p, primaryOnly) {
+		for _, key := range sortedGossipKeys(p, primaryOnly) {
 			fmt.Fprintf(&b, "  %s [%d/%d]\n", key, counts[key], p.NumNodes)
 		}
 	}

@@ -101,7 +101,7 @@ func (o *lsOptions) runLs(ctx context.Context, prefix string) error {
 			list, err = o.fetchDirEntriesWithSizes(q.Context(), prefix)
 		}
 		if err == nil && len(list) == 0 && prefix != "" && !o.watch.Enabled() {
-			err = emptyPrefixError(prefix)
+			err = noKeysUnderPrefixError(prefix)
 		}
 		return list, meta, err
 	})
@@ -127,12 +127,12 @@ func (o *lsOptions) printDirEntries(ctx context.Context, prefix string, view cli
 	case err != nil:
 		return errors.Join(err, sink.Flush())
 	case !found && prefix != "":
-		return emptyPrefixError(prefix)
+		return noKeysUnderPrefixError(prefix)
 	}
 	return sink.Close()
 }
 
-func emptyPrefixError(prefix string) error {
+func noKeysUnderPrefixError(prefix string) error {
 	return cli.FailKindf(failure.NotFound, "No keys exist below %s. `ctl kv get -keys %s` lists keys that begin with this prefix.",
 		prefix, strings.TrimSuffix(prefix, separator))
 }
@@ -251,7 +251,7 @@ func (o *treeOptions) runTree(ctx context.Context, prefix string) error {
 			return cli.Document[*treeNode]{}, nil, cli.Failf("Error listing keys: %w", err)
 		}
 		if len(keys) == 0 && prefix != "" && !o.watch.Enabled() {
-			return cli.Document[*treeNode]{}, nil, emptyPrefixError(prefix)
+			return cli.Document[*treeNode]{}, nil, noKeysUnderPrefixError(prefix)
 		}
 		return o.renderTree(prefix, buildKeyTree(prefix, keys)), meta, nil
 	})

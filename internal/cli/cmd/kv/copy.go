@@ -149,7 +149,7 @@ func (o *copyOptions) runCopy(cmd *cobra.Command, from, to string) error {
 	bar := o.progress.Start(cli.Work{What: progressLabel, Unit: "keys", Items: int64(len(plan))})
 	defer bar.Stop()
 	for i, s := range plan {
-		if err := o.applyStep(cmd.Context(), client.KV(), s); err != nil {
+		if err := o.copyOrMoveKey(cmd.Context(), client.KV(), s); err != nil {
 			return fmt.Errorf("%w. Before that, %d of %d keys were processed; the %d after it were not changed. Run the same command again to continue",
 				err, i, len(plan), len(plan)-i-1)
 		}
@@ -174,7 +174,7 @@ func (o *copyOptions) printStepResult(s *copyStep) error {
 
 // planSteps reads the source and target keys, checks for conflicts and returns the steps.
 func (o *copyOptions) planSteps(ctx context.Context, kv *api.KV, from, to string) ([]*copyStep, error) {
-	sources, err := o.readFromLeader(ctx, kv, from)
+	sources, err := o.readPairsFromLeader(ctx, kv, from)
 	if err != nil {
 		return nil, err
 	}
@@ -183,9 +183,9 @@ func (o *copyOptions) planSteps(ctx context.Context, kv *api.KV, from, to string
 		if !o.recurse {
 			hint = childKeysHint(ctx, kv, from, "-recurse includes them.", o.conn.QueryOptions(ctx))
 		}
-		return nil, cli.FailKindf(failure.NotFound, "No key %s exists. Nothing was changed.%s", o.describeSource(from), hint)
+		return nil, cli.FailKindf(failure.NotFound, "No key %s exists. Nothing was changed.%s", o.describeKeyOrPrefix(from), hint)
 	}
-	existing, err := o.readFromLeader(ctx, kv, to)
+	existing, err := o.readPairsFromLeader(ctx, kv, to)
 	if err != nil {
 		return nil, err
 	}
@@ -227,7 +227,7 @@ func (o *copyOptions) planSteps(ctx context.Context, kv *api.KV, from, to string
 	return plan, nil
 }
 
-func (o *copyOptions) describeSource(from string) string {
+func (o *copyOptions) describeKeyOrPrefix(from string) string {
 	if o.recurse {
 		return "that begins with " + from
 	}
@@ -242,9 +242,9 @@ func abbreviateKeyList(keys []string) string {
 	return strings.Join(keys, ", ")
 }
 
-// readFromLeader returns the key or, with --recurse, all keys with that prefix. A plan based on a stale read would fail
+// readPairsFromLeader returns the key or, with --recurse, all keys with that prefix. A plan based on a stale read would fail
 // its check-and-set.
-func (o *copyOptions) readFromLeader(ctx context.Context, kv *api.KV, key string) (api.KVPairs, error) {
+func (o *copyOptions) readPairsFromLeader(ctx context.Context, kv *api.KV, key string) (api.KVPairs, error) {
 	q := o.conn.QueryOptions(ctx)
 	q.AllowStale = false
 	if o.recurse {
@@ -265,7 +265,7 @@ func (o *copyOptions) readFromLeader(ctx context.Context, kv *api.KV, key string
 	}
 }
 
-func (o *copyOptions) applyStep(ctx context.Context, kv *api.KV, s *copyStep) error {
+func (o *copyOptions) copyOrMoveKey(ctx context.Context, kv *api.KV, s *copyStep) error {
 	alreadyCopied := o.move && s.Action == actionMove && s.targetIndex != 0 // a previous run has copied it; only the deletion remains
 	if s.Action != actionNone && !alreadyCopied {
 		pair := &api.KVPair{Key: s.To, Flags: s.source.Flags, Value: s.source.Value, ModifyIndex: s.targetIndex}

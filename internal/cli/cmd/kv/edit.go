@@ -75,7 +75,7 @@ func (o *editOptions) runEdit(ctx context.Context, key string) error {
 	if s := o.f.Streams; !s.InTerminal && !s.ErrTerminal && editorNeedsTerminal(editor) {
 		return cli.Failf("The editor %q needs a terminal, and there is none. In a script use `ctl kv put`, or set EDITOR to a program that works without a terminal. Nothing was changed.", editor)
 	}
-	pair, err := o.readFromLeader(ctx, client.KV(), key)
+	pair, err := o.readOrEmptyPair(ctx, client.KV(), key)
 	if err != nil {
 		return err
 	}
@@ -92,7 +92,7 @@ func (o *editOptions) runEdit(ctx context.Context, key string) error {
 	if err != nil {
 		return cli.Failf("Error creating a file for the editor: %w", err)
 	}
-	value, err := o.launchEditor(ctx, editor, path)
+	value, err := o.editFileAndRead(ctx, editor, path)
 	if err != nil {
 		return cli.Failf("%w. Nothing was changed; your text is in %s", err, path)
 	}
@@ -100,14 +100,14 @@ func (o *editOptions) runEdit(ctx context.Context, key string) error {
 		value = bytes.TrimSuffix(value, []byte("\n"))
 	}
 	if bytes.Equal(value, pair.Value) && (pair.ModifyIndex > 0 || len(value) == 0) {
-		removeDraft(path)
+		removeDraftDir(path)
 		return o.change.Printf("Not changed: %s", key)
 	}
-	return o.saveIfUnchanged(ctx, client.KV(), pair, value, path)
+	return o.saveWithCAS(ctx, client.KV(), pair, value, path)
 }
 
-// readFromLeader returns the key. A key that does not exist has index 0 and no value.
-func (o *editOptions) readFromLeader(ctx context.Context, kv *api.KV, key string) (*api.KVPair, error) {
+// readOrEmptyPair reads the key from the leader. A key that does not exist has index 0 and no value.
+func (o *editOptions) readOrEmptyPair(ctx context.Context, kv *api.KV, key string) (*api.KVPair, error) {
 	q := o.conn.QueryOptions(ctx)
 	q.AllowStale = false
 	pair, _, err := kv.Get(key, q)
@@ -148,9 +148,9 @@ func createDraftFile(key string, text []byte) (string, error) {
 	return path, nil
 }
 
-// removeDraft removes the directory that createDraftFile made. Errors are ignored: the OS cleans its temporary
+// removeDraftDir removes the directory that createDraftFile made. Errors are ignored: the OS cleans its temporary
 // directory.
-func removeDraft(path string) { _ = os.RemoveAll(filepath.Dir(path)) }
+func removeDraftDir(path string) { _ = os.RemoveAll(filepath.Dir(path)) }
 
 // editorCommandLine returns $VISUAL, $EDITOR or the platform's default editor.
 func (o *editOptions) editorCommandLine() string {
@@ -173,8 +173,8 @@ func editorNeedsTerminal(editor string) bool {
 	return slices.Contains([]string{"vi", "vim", "nvim", "nano", "pico", "micro", "joe", "hx", "mcedit"}, binary)
 }
 
-// launchEditor runs the editor on path and returns the edited content.
-func (o *editOptions) launchEditor(ctx context.Context, editor, path string) ([]byte, error) {
+// editFileAndRead runs the editor on path and returns the edited content.
+func (o *editOptions) editFileAndRead(ctx context.Context, editor, path string) ([]byte, error) {
 	cmd := exec.CommandContext(ctx, "sh", "-c", editor+` "$@"`, "sh", path)
 	if runtime.GOOS == "windows" {
 		cmd = exec.CommandContext(ctx, "cmd", "/C", editor, path)
@@ -194,20 +194,20 @@ func (o *editOptions) launchEditor(ctx context.Context, editor, path string) ([]
 	return os.ReadFile(path)
 }
 
-// saveIfUnchanged writes value if the key has not been changed since it was read. Otherwise it keeps the
+// saveWithCAS writes value if the key has not been changed since it was read. Otherwise it keeps the
 // draft.
-func (o *editOptions) saveIfUnchanged(ctx context.Context, kv *api.KV, original *api.KVPair, value []byte, path string) error {
+func (o *editOptions) saveWithCAS(ctx context.Context, kv *api.KV, original *api.KVPair, value []byte, draftPath string) error {
 	ok, _, err := kv.CAS(&api.KVPair{Key: original.Key, Flags: original.Flags, Value: value, ModifyIndex: original.ModifyIndex}, o.conn.WriteOptions(ctx))
 	switch {
 	case err != nil:
-		return cli.Failf("Error writing key %s: %w. The draft is in %s", original.Key, err, path)
+		return cli.Failf("Error writing key %s: %w. The draft is in %s", original.Key, err, draftPath)
 	case ok:
-		removeDraft(path)
+		removeDraftDir(draftPath)
 		return o.change.Printf("Success! Data written to: %s", original.Key)
 	}
-	current, err := o.readFromLeader(ctx, kv, original.Key)
+	current, err := o.readOrEmptyPair(ctx, kv, original.Key)
 	if err != nil {
-		return errors.Join(o.conflictError(original.Key, path), err)
+		return errors.Join(o.conflictError(original.Key, draftPath), err)
 	}
 	stored := current.Value
 	if current.ModifyIndex == 0 {
@@ -216,16 +216,16 @@ func (o *editOptions) saveIfUnchanged(ctx context.Context, kv *api.KV, original 
 		stored = fmt.Appendf(nil, "(%d bytes that are not text)", len(stored))
 	}
 	fmt.Fprintf(o.f.Streams.Err, "Stored now (index %d, you began at %d):\n%s\nYour draft:\n%s\n",
-		current.ModifyIndex, original.ModifyIndex, quoteLines(stored), quoteLines(value))
-	return o.conflictError(original.Key, path)
+		current.ModifyIndex, original.ModifyIndex, prefixLinesWithBar(stored), prefixLinesWithBar(value))
+	return o.conflictError(original.Key, draftPath)
 }
 
-func (o *editOptions) conflictError(key, path string) error {
+func (o *editOptions) conflictError(key, draftPath string) error {
 	return cli.FailKindf(failure.Conflict, "Key %s was changed in the meantime. Nothing was written; the draft is in %s. `ctl kv edit -draft %s %s` continues with it",
-		key, path, path, key)
+		key, draftPath, draftPath, key)
 }
 
-// quoteLines returns text with a bar before every line.
-func quoteLines(text []byte) string {
+// prefixLinesWithBar returns text with a bar before every line.
+func prefixLinesWithBar(text []byte) string {
 	return "  | " + strings.ReplaceAll(strings.TrimSuffix(string(text), "\n"), "\n", "\n  | ")
 }

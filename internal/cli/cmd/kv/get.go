@@ -79,7 +79,7 @@ func (o *getOptions) runGet(cmd *cobra.Command, args []string) error {
 	case o.atIndex != 0 && (o.keys || o.recurse || o.detailed || o.watch.Enabled()):
 		return cli.Failf("Error! -at shows the value of one key; it cannot be used with -keys, -recurse, -detailed and -watch")
 	case o.atIndex != 0:
-		return o.printValueAtIndex(ctx, key)
+		return o.printHistoricalValue(ctx, key)
 	case o.keys && !o.detailed:
 		return o.printKeyNames(ctx, key)
 	case o.recurse || o.keys:
@@ -89,8 +89,8 @@ func (o *getOptions) runGet(cmd *cobra.Command, args []string) error {
 	}
 }
 
-func (o *getOptions) printValueAtIndex(ctx context.Context, key string) error {
-	versions, _, err := fetchVersions(o.conn, o.conn.QueryOptions(ctx), key, url.Values{"at": {strconv.FormatUint(o.atIndex, 10)}})
+func (o *getOptions) printHistoricalValue(ctx context.Context, key string) error {
+	versions, _, err := fetchKeyVersions(o.conn, o.conn.QueryOptions(ctx), key, url.Values{"at": {strconv.FormatUint(o.atIndex, 10)}})
 	if err != nil {
 		return err
 	}

@@ -24,10 +24,10 @@ type keyVersion struct {
 	Deleted     bool `json:",omitempty"`
 }
 
-// fetchVersions reads the versions of a key that query selects. The official client has no parameters for that.
-func fetchVersions(conn *cli.Conn, q *consulapi.QueryOptions, key string, query url.Values) ([]keyVersion, *consulapi.QueryMeta, error) {
+// fetchKeyVersions reads the versions of a key that query selects. The official client has no parameters for that.
+func fetchKeyVersions(conn *cli.Conn, q *consulapi.QueryOptions, key string, query url.Values) ([]keyVersion, *consulapi.QueryMeta, error) {
 	var versions []keyVersion
-	resp, err := conn.API().Get(q.Context(), keyPath(key), agentconn.ReadOptions(q, query), &versions)
+	resp, err := conn.API().Get(q.Context(), kvAPIPath(key), agentconn.ReadOptions(q, query), &versions)
 	if err != nil {
 		if conn.DescribeFailure(err).Kind == failure.NotFound && query.Has("history") {
 			return nil, nil, cli.FailKindf(failure.NotFound, "Error! No version of %s is kept: the key has never existed, was purged, or kv_history_max is 0", key)
@@ -65,7 +65,7 @@ ctl kv rollback config/limit 4711`,
 				return err
 			}
 			if diff {
-				versions, _, err := fetchVersions(conn, conn.QueryOptions(cmd.Context()), key, url.Values{"history": {""}})
+				versions, _, err := fetchKeyVersions(conn, conn.QueryOptions(cmd.Context()), key, url.Values{"history": {""}})
 				if err != nil {
 					return err
 				}
@@ -73,7 +73,7 @@ ctl kv rollback config/limit 4711`,
 			}
 			index := func(v keyVersion) string { return strconv.FormatUint(v.ModifyIndex, 10) }
 			_, err = cli.Read(cmd.Context(), watch, keyVersionView, index, func(q *consulapi.QueryOptions) ([]keyVersion, *consulapi.QueryMeta, error) {
-				return fetchVersions(conn, q, key, url.Values{"history": {""}})
+				return fetchKeyVersions(conn, q, key, url.Values{"history": {""}})
 			})
 			return err
 		},
@@ -150,7 +150,7 @@ ctl kv rollback config/limit 4711`,
 			if err != nil {
 				return err
 			}
-			versions, _, err := fetchVersions(conn, conn.QueryOptions(cmd.Context()), key, url.Values{"history": {""}})
+			versions, _, err := fetchKeyVersions(conn, conn.QueryOptions(cmd.Context()), key, url.Values{"history": {""}})
 			if err != nil {
 				return err
 			}
@@ -219,9 +219,9 @@ ctl kv purge config/password`,
 	return cmd
 }
 
-// selectRollbackVersion returns the version at the index in args or, if args is empty, the previous version.
-func selectRollbackVersion(versions []keyVersion, args []string) (*keyVersion, error) {
-	if len(args) == 0 {
+// selectRollbackVersion returns the version at the index in indexArgs or, if there is none, the previous version.
+func selectRollbackVersion(versions []keyVersion, indexArgs []string) (*keyVersion, error) {
+	if len(indexArgs) == 0 {
 		for i := range versions {
 			if i > 0 && !versions[i].Deleted {
 				return &versions[i], nil
@@ -229,9 +229,9 @@ func selectRollbackVersion(versions []keyVersion, args []string) (*keyVersion, e
 		}
 		return nil, cli.FailKindf(failure.NotFound, "Error! There is no earlier version")
 	}
-	index, err := strconv.ParseUint(args[0], 10, 64)
+	index, err := strconv.ParseUint(indexArgs[0], 10, 64)
 	if err != nil {
-		return nil, cli.Failf("Error! %q is not an index; ctl kv history shows them", args[0])
+		return nil, cli.Failf("Error! %q is not an index; ctl kv history shows them", indexArgs[0])
 	}
 	for i := range versions {
 		if versions[i].ModifyIndex > index {

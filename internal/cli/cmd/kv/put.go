@@ -139,7 +139,7 @@ func (o *putOptions) putWithTTL(ctx context.Context, entry *api.KVPair) error {
 		query.Set("cas", strconv.FormatUint(entry.ModifyIndex, 10))
 	}
 	var written bool
-	_, err := o.conn.API().Put(ctx, keyPath(entry.Key), client.Options{Query: query}, entry.Value, &written)
+	_, err := o.conn.API().Put(ctx, kvAPIPath(entry.Key), client.Options{Query: query}, entry.Value, &written)
 	switch {
 	case err != nil:
 		return cli.Failf("Error! Failed writing data: %w", err)

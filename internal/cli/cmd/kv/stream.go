@@ -31,13 +31,13 @@ func (e *entry) formatExpiry() string {
 	return time.UnixMilli(e.Expires).UTC().Format(time.RFC3339)
 }
 
-// keyPath returns the percent-encoded path of a key.
-func keyPath(key string) string { return client.EscapePath("/v1/kv/" + key) }
+// kvAPIPath returns the percent-encoded path of a key.
+func kvAPIPath(key string) string { return client.EscapePath("/v1/kv/" + key) }
 
 // fetchEntries reads keys with a blocking query. An empty result is not an error.
 func fetchEntries(conn *cli.Conn, q *consulapi.QueryOptions, key string, query url.Values) ([]*entry, *consulapi.QueryMeta, error) {
 	var list []*entry
-	resp, err := conn.API().Get(q.Context(), keyPath(key), agentconn.ReadOptions(q, query), &list)
+	resp, err := conn.API().Get(q.Context(), kvAPIPath(key), agentconn.ReadOptions(q, query), &list)
 	if err != nil && !agentconn.IsNotFound(err) {
 		return nil, nil, cli.Failf("Error querying Consul agent: %w", err)
 	}
@@ -69,7 +69,7 @@ const pageSize = "10000"
 func streamPages[T any](ctx context.Context, conn *cli.Conn, prefix string, query url.Values, bar *cli.Bar, fn func(*T) error) error {
 	query.Set("limit", pageSize)
 	for n := 0; ; {
-		resp, err := conn.API().Open(ctx, http.MethodGet, keyPath(prefix), query, nil)
+		resp, err := conn.API().Open(ctx, http.MethodGet, kvAPIPath(prefix), query, nil)
 		if err != nil {
 			if agentconn.IsNotFound(err) {
 				return nil
@@ -90,8 +90,8 @@ func streamPages[T any](ctx context.Context, conn *cli.Conn, prefix string, quer
 	}
 }
 
-// decodePage calls fn for each element of a JSON array, and adds their number to n.
-func decodePage[T any](ctx context.Context, body io.Reader, n *int, bar *cli.Bar, fn func(*T) error) error {
+// decodePage calls fn for each element of a JSON array, and adds their number to decodedCount.
+func decodePage[T any](ctx context.Context, body io.Reader, decodedCount *int, bar *cli.Bar, fn func(*T) error) error {
 	dec := json.NewDecoder(&progressReader{body, bar})
 	switch first, err := dec.Token(); {
 	case err != nil:
@@ -101,21 +101,21 @@ func decodePage[T any](ctx context.Context, body io.Reader, n *int, bar *cli.Bar
 	case first != json.Delim('['):
 		return cli.Failf("Error querying Consul agent: the response is not a list of keys")
 	}
-	for ; dec.More(); *n++ {
+	for ; dec.More(); *decodedCount++ {
 		var row T
 		if err := dec.Decode(&row); err != nil {
-			return truncatedResponseError(*n, err)
+			return truncatedResponseError(*decodedCount, err)
 		}
 		bar.Add(1, 0)
 		if err := fn(&row); err != nil {
 			return err
 		}
-		if *n%1024 == 0 && ctx.Err() != nil {
-			return truncatedResponseError(*n+1, ctx.Err())
+		if *decodedCount%1024 == 0 && ctx.Err() != nil {
+			return truncatedResponseError(*decodedCount+1, ctx.Err())
 		}
 	}
 	if _, err := dec.Token(); err != nil {
-		return truncatedResponseError(*n, err)
+		return truncatedResponseError(*decodedCount, err)
 	}
 	return nil
 }
@@ -132,6 +132,6 @@ func (c *progressReader) Read(p []byte) (int, error) {
 	return n, err
 }
 
-func truncatedResponseError(n int, err error) error {
-	return fmt.Errorf("Error querying Consul agent: the response ended after %d keys: %w", n, err) //nolint:staticcheck // begins as Consul's text does
+func truncatedResponseError(keysRead int, err error) error {
+	return fmt.Errorf("Error querying Consul agent: the response ended after %d keys: %w", keysRead, err) //nolint:staticcheck // begins as Consul's text does
 }

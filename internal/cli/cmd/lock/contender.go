@@ -44,15 +44,15 @@ func isPermanentError(err error) bool {
 	return errors.As(err, new(conflictError))
 }
 
-// readLockState does a consistent read of the lock. Unless index is 0, it first blocks until a change, for at most
-// wait.
-func (c contender) readLockState(ctx context.Context, index uint64, wait time.Duration) (lockState, uint64, error) {
-	ctx, cancel := context.WithTimeout(ctx, wait+requestTimeout)
+// readLockState does a consistent read of the lock. Unless waitIndex is 0, it first blocks until a change, for at most
+// maxWait.
+func (c contender) readLockState(ctx context.Context, waitIndex uint64, maxWait time.Duration) (lockState, uint64, error) {
+	ctx, cancel := context.WithTimeout(ctx, maxWait+requestTimeout)
 	defer cancel()
 	q := c.keys.conn.QueryOptions(ctx)
 	q.AllowStale, q.RequireConsistent = false, true
-	q.WaitIndex, q.WaitTime = index, wait
-	return c.keys.readState(q)
+	q.WaitIndex, q.WaitTime = waitIndex, maxWait
+	return c.keys.readLockState(q)
 }
 
 // acquireLock blocks until the lock is held and the deadline leaves time to start the child. If tryTimeout is not 0, it

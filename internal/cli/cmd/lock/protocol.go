@@ -39,8 +39,8 @@ type lockKeys struct {
 
 func (k lockKeys) lockKey() string { return k.dir + api.DefaultSemaphoreKey }
 
-// readState returns the state of the lock and its index.
-func (k lockKeys) readState(q *api.QueryOptions) (lockState, uint64, error) {
+// readLockState returns the state of the lock and its index.
+func (k lockKeys) readLockState(q *api.QueryOptions) (lockState, uint64, error) {
 	if k.limit == 1 {
 		return k.readMutex(q)
 	}
@@ -159,7 +159,7 @@ func (s semaphore) tryAcquire(ctx context.Context) (bool, error) {
 		if s.alive[id] {
 			continue
 		}
-		over, err := s.isLockDelayOver(ctx, id)
+		over, err := s.tryReclaimSlot(ctx, id)
 		if err != nil {
 			return false, err
 		}
@@ -171,32 +171,33 @@ func (s semaphore) tryAcquire(ctx context.Context) (bool, error) {
 		return false, nil
 	}
 	holders[s.session] = true
-	return s.writeHolders(ctx, holders)
+	return s.casHolders(ctx, holders)
 }
 
-// isLockDelayOver reports whether a dead holder's slot may be reused.
+// tryReclaimSlot reports whether a dead holder's slot may be reused. It finds out by locking and deleting the holder's
+// contender key.
 //
 // The slot has no lock-delay, although the holder's child may still be running. But the contender key has one, which
 // the servers enforce, so the delay is over when that key can be locked.
-func (s semaphore) isLockDelayOver(ctx context.Context, holder string) (bool, error) {
-	if len(holder) != len(s.session) || strings.Trim(holder, "0123456789abcdef-") != "" {
+func (s semaphore) tryReclaimSlot(ctx context.Context, deadHolder string) (bool, error) {
+	if len(deadHolder) != len(s.session) || strings.Trim(deadHolder, "0123456789abcdef-") != "" {
 		return true, nil // not a session ID, so it must not select a key to overwrite
 	}
-	if ok, err := s.lockContenderKey(ctx, holder); !ok {
+	if ok, err := s.lockContenderKey(ctx, deadHolder); !ok {
 		return false, err
 	}
-	_, err := s.kv.Delete(s.dir+holder, s.conn.WriteOptions(ctx))
+	_, err := s.kv.Delete(s.dir+deadHolder, s.conn.WriteOptions(ctx))
 	return err == nil, err
 }
 
-// lockContenderKey locks session id's contender key with this session.
-func (s semaphore) lockContenderKey(ctx context.Context, id string) (bool, error) {
-	ok, _, err := s.kv.Acquire(&api.KVPair{Key: s.dir + id, Session: s.session, Flags: api.SemaphoreFlagValue}, s.conn.WriteOptions(ctx))
+// lockContenderKey locks the contender key of sessionID with this session.
+func (s semaphore) lockContenderKey(ctx context.Context, sessionID string) (bool, error) {
+	ok, _, err := s.kv.Acquire(&api.KVPair{Key: s.dir + sessionID, Session: s.session, Flags: api.SemaphoreFlagValue}, s.conn.WriteOptions(ctx))
 	return ok, err
 }
 
-// writeHolders replaces the holders, or deletes the key if there are none. It returns false if the key has changed.
-func (s semaphore) writeHolders(ctx context.Context, holders map[string]bool) (ok bool, err error) {
+// casHolders replaces the holders, or deletes the key if there are none. It returns false if the key has changed.
+func (s semaphore) casHolders(ctx context.Context, holders map[string]bool) (ok bool, err error) {
 	pair := &api.KVPair{Key: s.lockKey(), Flags: api.SemaphoreFlagValue, ModifyIndex: s.index}
 	if len(holders) == 0 {
 		ok, _, err = s.kv.DeleteCAS(pair, s.conn.WriteOptions(ctx))
@@ -211,7 +212,7 @@ func (s semaphore) writeHolders(ctx context.Context, holders map[string]bool) (o
 
 func (s semaphore) tryRelease(ctx context.Context) (done bool, err error) {
 	if s.value.Holders[s.session] {
-		if ok, err := s.writeHolders(ctx, s.otherHolders()); !ok {
+		if ok, err := s.casHolders(ctx, s.otherHolders()); !ok {
 			return false, err
 		}
 	}

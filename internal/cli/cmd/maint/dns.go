@@ -45,7 +45,7 @@ func srvTargetFor(e *api.ServiceEntry) dnsTarget {
 
 // waitForDNSRemoval waits until the agent's DNS server returns none of the services' targets. On timeout it returns the
 // name of a service that is still listed. An error means that the server cannot be queried.
-func (d *drainOptions) waitForDNSRemoval(ctx context.Context, agent *agentconn.Agent, services []dnsService) (remaining string, err error) {
+func (d *drainOptions) waitForDNSRemoval(ctx context.Context, agent *agentconn.Agent, services []dnsService) (stillListedService string, err error) {
 	if agent.DNSPort <= 0 {
 		return "", cli.Failf("agent %s has no DNS server", agent.Node)
 	}

@@ -95,13 +95,13 @@ func (d *drainOptions) runDrain(ctx context.Context, name string) error {
 		return err
 	}
 	if nodeAgent == nil {
-		return d.disableViaCatalog(ctx, client, node.Node, before, "Node "+name)
+		return d.endMaintenanceViaCatalog(ctx, client, node.Node, before, "Node "+name)
 	}
 	if d.undo {
 		if ok, err := d.change.Begin("end the maintenance of node %s", name); !ok {
 			return err
 		}
-		if err := d.setNodeMaintenance(ctx, client, nodeAgent, name); err != nil {
+		if err := d.setNodeMaintenanceAndWait(ctx, client, nodeAgent, name); err != nil {
 			return err
 		}
 		if before == nil {
@@ -121,7 +121,7 @@ func (d *drainOptions) runDrain(ctx context.Context, name string) error {
 	if ok, err := d.change.Begin("drain node %s (%s)", name, effect); !ok {
 		return err
 	}
-	if err := d.setNodeMaintenance(ctx, client, nodeAgent, name); err != nil {
+	if err := d.setNodeMaintenanceAndWait(ctx, client, nodeAgent, name); err != nil {
 		return err
 	}
 	if before != nil { // the agent keeps the first reason
@@ -153,10 +153,10 @@ func (d *drainOptions) runDrain(ctx context.Context, name string) error {
 	return d.change.Record(name, "Node %s is in maintenance: the catalog and DNS no longer return its instances.", name)
 }
 
-// disableViaCatalog disables maintenance mode for a node without a running agent, or for a service on it, by removing
+// endMaintenanceViaCatalog disables maintenance mode for a node without a running agent, or for a service on it, by removing
 // the maintenance check from the catalog. A restarted agent disables the mode too, because it drops what was removed
 // from the catalog. check is nil if the mode is off; subject names the node or service in messages.
-func (d *drainOptions) disableViaCatalog(ctx context.Context, client *consulapi.Client, node *consulapi.Node, check *consulapi.HealthCheck, subject string) error {
+func (d *drainOptions) endMaintenanceViaCatalog(ctx context.Context, client *consulapi.Client, node *consulapi.Node, check *consulapi.HealthCheck, subject string) error {
 	if check == nil {
 		return d.change.Record(node.Node, "%s was not in maintenance.", subject)
 	}
@@ -230,7 +230,7 @@ func (d *drainOptions) setServiceMaintenance(ctx context.Context, nodeName, serv
 		if err != nil {
 			return err
 		}
-		return d.disableViaCatalog(ctx, client, node.Node, check, fmt.Sprintf("Service %q on node %s", service, node.Node.Node))
+		return d.endMaintenanceViaCatalog(ctx, client, node.Node, check, fmt.Sprintf("Service %q on node %s", service, node.Node.Node))
 	}
 	verb := "enable"
 	if d.undo {
@@ -248,8 +248,8 @@ func (d *drainOptions) setServiceMaintenance(ctx context.Context, nodeName, serv
 // pollInterval is how often to check whether a change has propagated.
 const pollInterval = 100 * time.Millisecond
 
-// setNodeMaintenance changes the maintenance mode and waits until the catalog reflects it.
-func (d *drainOptions) setNodeMaintenance(ctx context.Context, client *consulapi.Client, nodeAgent *agentconn.Agent, nodeName string) error {
+// setNodeMaintenanceAndWait changes the maintenance mode and waits until the catalog reflects it.
+func (d *drainOptions) setNodeMaintenanceAndWait(ctx context.Context, client *consulapi.Client, nodeAgent *agentconn.Agent, nodeName string) error {
 	if err := nodeAgent.SetMaintenance(ctx, "", !d.undo, d.reason); err != nil {
 		if status, ok := errors.AsType[consulapi.StatusError](err); ok && (status.Code == http.StatusConflict || status.Code == http.StatusServiceUnavailable) {
 			return cli.FailKindf(failure.Unavailable, "The agent of node %s did not confirm the change: %s.", nodeName, status.Body)
@@ -272,14 +272,14 @@ func (d *drainOptions) setNodeMaintenance(ctx context.Context, client *consulapi
 
 // findAffectedServices returns the node's services that DNS currently returns, and the names of those that have no
 // healthy instance on other nodes.
-func (d *drainOptions) findAffectedServices(ctx context.Context, client *consulapi.Client, node *consulapi.CatalogNode) (found []dnsService, lost []string, err error) {
+func (d *drainOptions) findAffectedServices(ctx context.Context, client *consulapi.Client, node *consulapi.CatalogNode) (inDNS []dnsService, withoutOtherInstances []string, err error) {
 	var names []string
 	for _, s := range node.Services {
 		names = append(names, s.Service)
 	}
 	slices.Sort(names)
 	for _, name := range slices.Compact(names) {
-		onNode, others, err := d.fetchHealthyTargets(ctx, client, node.Node.Node, name)
+		onNode, others, err := d.fetchHealthySRVTargets(ctx, client, node.Node.Node, name)
 		if err != nil {
 			return nil, nil, err
 		}
@@ -287,19 +287,19 @@ func (d *drainOptions) findAffectedServices(ctx context.Context, client *consula
 			continue
 		}
 		if len(others) == 0 {
-			lost = append(lost, name)
+			withoutOtherInstances = append(withoutOtherInstances, name)
 		}
 		// An address that other nodes have also registered remains in DNS.
 		onNode = slices.DeleteFunc(onNode, func(t dnsTarget) bool { return slices.Contains(others, t) })
-		found = append(found, dnsService{name: name, datacenter: node.Node.Datacenter, targets: onNode})
+		inDNS = append(inDNS, dnsService{name: name, datacenter: node.Node.Datacenter, targets: onNode})
 	}
-	return found, lost, nil
+	return inDNS, withoutOtherInstances, nil
 }
 
 // servicesWithoutOtherInstances returns the names of the services that have no healthy instance on other nodes.
 func (d *drainOptions) servicesWithoutOtherInstances(ctx context.Context, client *consulapi.Client, node string, services []dnsService) (names []string, err error) {
 	for _, s := range services {
-		_, others, err := d.fetchHealthyTargets(ctx, client, node, s.name)
+		_, others, err := d.fetchHealthySRVTargets(ctx, client, node, s.name)
 		if err != nil {
 			return nil, err
 		}
@@ -310,8 +310,8 @@ func (d *drainOptions) servicesWithoutOtherInstances(ctx context.Context, client
 	return names, nil
 }
 
-// fetchHealthyTargets returns the healthy instances of a service on the node and on others.
-func (d *drainOptions) fetchHealthyTargets(ctx context.Context, client *consulapi.Client, node, service string) (onNode, others []dnsTarget, err error) {
+// fetchHealthySRVTargets returns the healthy instances of a service on the node and on others.
+func (d *drainOptions) fetchHealthySRVTargets(ctx context.Context, client *consulapi.Client, node, service string) (onNode, others []dnsTarget, err error) {
 	entries, _, err := client.Health().Service(service, "", false, d.conn.QueryOptions(ctx))
 	if err != nil {
 		return nil, nil, cli.Failf("Error reading the health of service %q: %w", service, err)

@@ -82,7 +82,7 @@ func (o *membersOptions) runMembers(ctx context.Context) error {
 			return nil, nil, cli.Failf("Error retrieving members: %w", err)
 		}
 		found := slices.DeleteFunc(all, func(m *consulapi.AgentMember) bool { return !status.MatchString(statusName(m.Status)) })
-		slices.SortFunc(found, compareMembers)
+		slices.SortFunc(found, compareServersFirst)
 		return found, nil, nil
 	})
 	if err == nil && len(found) == 0 {
@@ -105,8 +105,8 @@ func (o *membersOptions) fetchMembers(ctx context.Context) ([]*consulapi.AgentMe
 	return all, err
 }
 
-// compareMembers sorts servers first, then by segment, partition and name.
-func compareMembers(a, b *consulapi.AgentMember) int {
+// compareServersFirst sorts servers first, then by segment, partition and name.
+func compareServersFirst(a, b *consulapi.AgentMember) int {
 	return cmp.Or(
 		cmp.Compare(memberSegment(a), memberSegment(b)),
 		cmp.Compare(memberPartition(a), memberPartition(b)),
@@ -121,7 +121,7 @@ var memberView = cli.View[*consulapi.AgentMember]{
 		{Name: "Address", Value: gossipAddress},
 		{Name: "Status", Value: func(m *consulapi.AgentMember) string { return statusName(m.Status) }, Tone: statusTone},
 		{Name: "Type", Value: memberRole},
-		{Name: "Build", Value: blankForUnknownRole(buildVersion)},
+		{Name: "Build", Value: blankForUnknownRole(memberVersion)},
 		{Name: "Protocol", Value: blankForUnknownRole(func(m *consulapi.AgentMember) string { return m.Tags["vsn"] })},
 		{Name: "DC", Value: blankForUnknownRole(func(m *consulapi.AgentMember) string { return m.Tags["dc"] })},
 		{Name: "Partition", Value: blankForUnknownRole(memberPartition)},
@@ -150,7 +150,7 @@ func blankForUnknownRole(value func(*consulapi.AgentMember) string) func(*consul
 	}
 }
 
-func buildVersion(m *consulapi.AgentMember) string {
+func memberVersion(m *consulapi.AgentMember) string {
 	number, _, _ := strings.Cut(m.Tags["build"], ":")
 	return number
 }

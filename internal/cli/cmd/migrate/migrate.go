@@ -94,18 +94,18 @@ func (o *options) runMigrate(cmd *cobra.Command) error {
 		return err
 	}
 	if o.finish {
-		return o.runFinish(cmd.Context())
+		return o.cleanUpMigration(cmd.Context())
 	}
 	from, err := o.openSource()
 	if err != nil {
 		return err
 	}
 	if o.from != "" {
-		if err := o.checkSourceCluster(cmd.Context(), from); err != nil {
+		if err := o.validateSourceCluster(cmd.Context(), from); err != nil {
 			return err
 		}
 	}
-	return o.copyState(cmd.Context(), from)
+	return o.copyAndFollowCluster(cmd.Context(), from)
 }
 
 // sourceAgent is the connection to the source cluster. Its errors include the address, because error reports describe
@@ -169,9 +169,9 @@ func (o *options) readSnapshot() (manifest.Agent, error) {
 	return s, nil
 }
 
-// checkSourceCluster fails if both addresses belong to the same cluster, whose services would be mirrored into itself.
+// validateSourceCluster fails if both addresses belong to the same cluster, whose services would be mirrored into itself.
 // It warns about features of the source cluster that are not copied.
-func (o *options) checkSourceCluster(ctx context.Context, from manifest.Agent) error {
+func (o *options) validateSourceCluster(ctx context.Context, from manifest.Agent) error {
 	same, err := migrate.SameCluster(ctx, from, o.conn)
 	switch {
 	case err != nil:
@@ -189,15 +189,15 @@ func (o *options) checkSourceCluster(ctx context.Context, from manifest.Agent) e
 	return nil
 }
 
-// copyState copies everything and then, with -follow, replicates each change.
-func (o *options) copyState(ctx context.Context, from manifest.Agent) error {
+// copyAndFollowCluster copies everything and then, with -follow, replicates each change.
+func (o *options) copyAndFollowCluster(ctx context.Context, from manifest.Agent) error {
 	out := o.change.List()
 	view := eventView
 	if o.change.DryRun() {
 		view.Line = newEventLineWriter(map[string]string{migrate.Create: "Would create", migrate.Update: "Would update", migrate.Delete: "Would delete"})
 	}
 	r := &eventReporter{sink: cli.NewSink(out, view), brief: out.IsPretty() && !o.verbose, skipped: map[string]int{}}
-	m, err := migrate.New(ctx, migrate.Config{From: from, To: o.conn, Overwrite: o.overwrite, Report: r.addEvent})
+	m, err := migrate.New(ctx, migrate.Config{From: from, To: o.conn, Overwrite: o.overwrite, Report: r.countOrWriteEvent})
 	if err != nil {
 		return cli.Failf("Error starting the migration: %w", err)
 	}
@@ -209,7 +209,7 @@ func (o *options) copyState(ctx context.Context, from manifest.Agent) error {
 		r.verb = "Would copy"
 		for _, c := range changes {
 			d := c.Document()
-			r.addEvent(migrate.Event{Action: c.Verb(), Kind: d.Kind, Name: d.Name})
+			r.countOrWriteEvent(migrate.Event{Action: c.Verb(), Kind: d.Kind, Name: d.Name})
 		}
 		return r.close()
 	}
@@ -258,8 +258,8 @@ func countChanges(changes []manifest.Change, match func(manifest.Change) bool) (
 	return n
 }
 
-// runFinish removes the mirrored services and the journal.
-func (o *options) runFinish(ctx context.Context) error {
+// cleanUpMigration removes the mirrored services and the journal.
+func (o *options) cleanUpMigration(ctx context.Context) error {
 	where := "in the new cluster"
 	if o.from != "" {
 		where = "in both clusters"

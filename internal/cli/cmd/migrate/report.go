@@ -27,7 +27,7 @@ type eventReporter struct {
 	err      error // first output error
 }
 
-func (r *eventReporter) addEvent(e migrate.Event) {
+func (r *eventReporter) countOrWriteEvent(e migrate.Event) {
 	switch e.Action {
 	case migrate.Create, migrate.Update, migrate.Delete:
 		r.bar.Add(1, 0)

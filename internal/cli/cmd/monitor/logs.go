@@ -102,7 +102,7 @@ func (l *logsOptions) runLogs(ctx context.Context, names []string) error {
 				err = l.streamAgentLog(ctx, agent, width)
 			}
 			if ctx.Err() == nil {
-				l.printNodeStatus(node.Node, "not followed: %v", err)
+				l.printNodeNotice(node.Node, "not followed: %v", err)
 			}
 		})
 	}
@@ -117,7 +117,7 @@ func (l *logsOptions) runLogs(ctx context.Context, names []string) error {
 const reconnectInterval = time.Second
 
 // streamAgentLog copies agent's log until ctx is done or the agent rejects the request, which is an error.
-func (l *logsOptions) streamAgentLog(ctx context.Context, agent *agentconn.Agent, width int) error {
+func (l *logsOptions) streamAgentLog(ctx context.Context, agent *agentconn.Agent, nameWidth int) error {
 	for disconnected := false; ; backoff.Sleep(ctx, reconnectInterval) {
 		resp, err := agent.Monitor(ctx, l.level, l.json)
 		if isPermanentError(err) || ctx.Err() != nil {
@@ -125,18 +125,18 @@ func (l *logsOptions) streamAgentLog(ctx context.Context, agent *agentconn.Agent
 		}
 		if err == nil {
 			if disconnected {
-				l.printNodeStatus(agent.Node, "connected again")
+				l.printNodeNotice(agent.Node, "connected again")
 			}
 			disconnected = false
-			err = l.copyLinesWithNodeName(resp.Body, agent.Node, width)
+			err = l.copyLinesWithNodeName(resp.Body, agent.Node, nameWidth)
 			_ = resp.Body.Close()
 		}
 		switch status, ok := errors.AsType[api.StatusError](err); {
 		case disconnected || ctx.Err() != nil:
 		case ok:
-			l.printNodeStatus(agent.Node, "no log: %s; waiting for the agent", status.Body)
+			l.printNodeNotice(agent.Node, "no log: %s; waiting for the agent", status.Body)
 		default:
-			l.printNodeStatus(agent.Node, "the log stream ended (%v); waiting for the agent", err)
+			l.printNodeNotice(agent.Node, "the log stream ended (%v); waiting for the agent", err)
 		}
 		disconnected = true
 	}
@@ -150,7 +150,7 @@ func isPermanentError(err error) bool {
 }
 
 // copyLinesWithNodeName prints an agent's log lines until its stream is closed, and returns the cause.
-func (l *logsOptions) copyLinesWithNodeName(src io.Reader, node string, width int) error {
+func (l *logsOptions) copyLinesWithNodeName(src io.Reader, node string, nameWidth int) error {
 	r := bufio.NewReader(src)
 	for {
 		line, err := r.ReadString('\n')
@@ -158,7 +158,7 @@ func (l *logsOptions) copyLinesWithNodeName(src io.Reader, node string, width in
 			if rest, ok := strings.CutPrefix(line, "{"); ok && l.json {
 				line = fmt.Sprintf("{\"@node\":%q,%s", node, rest)
 			} else {
-				line = fmt.Sprintf("%-*s  %s", width, node, line)
+				line = fmt.Sprintf("%-*s  %s", nameWidth, node, line)
 			}
 			l.mu.Lock()
 			fmt.Fprintln(l.f.Streams.Out, line)
@@ -170,8 +170,8 @@ func (l *logsOptions) copyLinesWithNodeName(src io.Reader, node string, width in
 	}
 }
 
-// printNodeStatus writes a message about an agent to standard error.
-func (l *logsOptions) printNodeStatus(node, format string, args ...any) {
+// printNodeNotice writes a message about an agent to standard error.
+func (l *logsOptions) printNodeNotice(node, format string, args ...any) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	fmt.Fprintf(l.f.Streams.Err, "%s: %s\n", node, fmt.Sprintf(format, args...))

@@ -37,8 +37,8 @@ func newAPIClient(endpoint client.Endpoint, token string) *apiClient {
 	}).WithToken(token)}
 }
 
-// connectToFirstServer returns a client for the first server that responds.
-func connectToFirstServer(ctx context.Context, urls []string, conf *tls.Config, token string) (*apiClient, error) {
+// connectToAnyServer returns a client for the first server that responds.
+func connectToAnyServer(ctx context.Context, urls []string, conf *tls.Config, token string) (*apiClient, error) {
 	transport := http.DefaultTransport.(*http.Transport).Clone()
 	transport.TLSClientConfig = conf
 	// A redirect could lead to plain HTTP, where no certificate is verified, and would keep the token.
@@ -119,10 +119,10 @@ type aclToken struct {
 
 // ensureAgentToken returns an agent's token, creating it if necessary. The servers create the same kind of token for
 // the initial hosts.
-func (a *apiClient) ensureAgentToken(ctx context.Context, datacenter, name string) (string, error) {
+func (a *apiClient) ensureAgentToken(ctx context.Context, datacenter, nodeName string) (string, error) {
 	wanted := aclToken{
-		Description:       "Agent " + name,
-		NodeIdentities:    []map[string]string{{"NodeName": name, "Datacenter": datacenter}},
+		Description:       "Agent " + nodeName,
+		NodeIdentities:    []map[string]string{{"NodeName": nodeName, "Datacenter": datacenter}},
 		TemplatedPolicies: []map[string]string{{"TemplateName": "builtin/dns"}},
 	}
 	var all []aclToken

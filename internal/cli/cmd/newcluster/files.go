@@ -224,8 +224,8 @@ func fileModeFor(name string) fs.FileMode {
 // tempPrefix marks files and directories that are still being written.
 const tempPrefix = ".new-"
 
-// isEmptyDir reports whether a directory is missing or empty, ignoring leftovers of an interrupted write.
-func isEmptyDir(dir string) (bool, error) {
+// isMissingOrEmptyDir reports whether a directory is missing or empty, ignoring leftovers of an interrupted write.
+func isMissingOrEmptyDir(dir string) (bool, error) {
 	entries, err := os.ReadDir(dir)
 	if errors.Is(err, fs.ErrNotExist) {
 		return true, nil
@@ -254,7 +254,7 @@ func (f fileSet) writeToEmptyDir(dir string) error {
 	if err != nil {
 		return err
 	}
-	if err := f.replaceInDir(tempDir); err != nil {
+	if err := f.writeFilesToDir(tempDir); err != nil {
 		return errors.Join(err, os.RemoveAll(tempDir))
 	}
 	for _, name := range f.topLevelNames() {
@@ -292,9 +292,9 @@ func (f fileSet) validatePaths() error {
 	return nil
 }
 
-// replaceInDir writes the files into a directory, and never outside it, not even through a symlink. Each file is
+// writeFilesToDir writes the files into a directory, and never outside it, not even through a symlink. Each file is
 // replaced atomically.
-func (f fileSet) replaceInDir(dir string) error {
+func (f fileSet) writeFilesToDir(dir string) error {
 	if err := f.validatePaths(); err != nil {
 		return err
 	}

@@ -85,30 +85,30 @@ func (c *clusterSpec) serverURLs() []string {
 }
 
 // addOrReplaceHosts adds the hosts given in a flag, replacing those with the same names.
-func (c *clusterSpec) addOrReplaceHosts(ctx context.Context, flag string, entries []string, server bool) error {
+func (c *clusterSpec) addOrReplaceHosts(ctx context.Context, flagName string, entries []string, server bool) error {
 	for _, entry := range entries {
-		m, err := parseHostSpec(ctx, strings.TrimSpace(entry))
+		m, err := parseAndResolveHost(ctx, strings.TrimSpace(entry))
 		if err != nil {
-			return cli.Failf("%s: %w", flag, err)
+			return cli.Failf("%s: %w", flagName, err)
 		}
 		m.Server, m.added = server, true
 		if m.Name == "" {
 			m.Name = c.nextUnusedName(server)
 		}
 		if err := certgen.ValidateClientHostname(m.Name); err != nil && !server {
-			return cli.Failf("%s: %w: give another name, NAME=%s", flag, err, m.Host)
+			return cli.Failf("%s: %w: give another name, NAME=%s", flagName, err, m.Host)
 		}
 		same := slices.IndexFunc(c.Hosts, func(o hostSpec) bool { return o.Name == m.Name })
 		if i := slices.IndexFunc(c.Hosts, func(o hostSpec) bool { return o.Address == m.Address }); i >= 0 && i != same {
-			return cli.Failf("%s: %s and %s have the same address, %s: each machine runs one agent", flag, c.Hosts[i].Name, m.Name, m.Address)
+			return cli.Failf("%s: %s and %s have the same address, %s: each machine runs one agent", flagName, c.Hosts[i].Name, m.Name, m.Address)
 		}
 		switch {
 		case same < 0:
 			c.Hosts = append(c.Hosts, m)
 		case c.Hosts[same].added:
-			return cli.Failf("%s: two machines have the name %s: give them names, NAME=HOST", flag, m.Name)
+			return cli.Failf("%s: two machines have the name %s: give them names, NAME=HOST", flagName, m.Name)
 		case c.Hosts[same].Server != server:
-			return cli.Failf("%s: the cluster has a machine %s with the other role: give another name, NAME=%s", flag, m.Name, m.Host)
+			return cli.Failf("%s: the cluster has a machine %s with the other role: give another name, NAME=%s", flagName, m.Name, m.Host)
 		default:
 			c.Hosts[same] = m
 		}
@@ -137,8 +137,8 @@ func (c *clusterSpec) nextUnusedName(server bool) string {
 	}
 }
 
-// parseHostSpec parses [NAME=][USER@]HOST. The name is "" if NAME is omitted and HOST is an IP address.
-func parseHostSpec(ctx context.Context, entry string) (m hostSpec, err error) {
+// parseAndResolveHost parses [NAME=][USER@]HOST. The name is "" if NAME is omitted and HOST is an IP address.
+func parseAndResolveHost(ctx context.Context, entry string) (m hostSpec, err error) {
 	name, host, named := strings.Cut(entry, "=")
 	if !named {
 		name, host = "", entry

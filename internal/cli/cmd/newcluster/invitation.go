@@ -48,8 +48,8 @@ const (
 	invitationKVPath = "/v1/kv/ctl/invitations/"
 )
 
-// keyName returns the last segment of the invitation's KV key.
-func (i *invitation) keyName() string { return i.hostName + "." + i.ID.String() }
+// kvKeySuffix returns the last segment of the invitation's KV key.
+func (i *invitation) kvKeySuffix() string { return i.hostName + "." + i.ID.String() }
 
 // String encodes the invitation as one word, with a checksum.
 func (i *invitation) String() string {
@@ -109,7 +109,7 @@ func (a *apiClient) createInvitation(ctx context.Context, urls []string, caCert 
 	_, err = a.Do(ctx, http.MethodDelete, invitationKVPath+hostName+".", recurse, nil, nil)
 	if err == nil {
 		expiring := client.Options{Query: url.Values{"ttl": {invitationTTL}}}
-		_, err = a.Put(ctx, invitationKVPath+i.keyName(), expiring, aead.Seal(nil, nil, content, nil), nil)
+		_, err = a.Put(ctx, invitationKVPath+i.kvKeySuffix(), expiring, aead.Seal(nil, nil, content, nil), nil)
 	}
 	if err != nil {
 		return nil, cli.Failf("Error storing the invitation: %w", err)
@@ -117,16 +117,16 @@ func (a *apiClient) createInvitation(ctx context.Context, urls []string, caCert 
 	return i, nil
 }
 
-// redeemInto fetches the host's files, which consumes the invitation, and writes them into an empty directory.
-func (i *invitation) redeemInto(ctx context.Context, dir string) error {
+// redeemAndWriteFiles fetches the host's files, which consumes the invitation, and writes them into an empty directory.
+func (i *invitation) redeemAndWriteFiles(ctx context.Context, dir string) error {
 	if err := os.MkdirAll(dir, 0o700); err != nil { // before the invitation is used
 		return err
 	}
-	a, err := connectToFirstServer(ctx, i.urls, pinnedCATLSConfig(i.CAHash), "")
+	a, err := connectToAnyServer(ctx, i.urls, pinnedCATLSConfig(i.CAHash), "")
 	if err != nil {
 		return err
 	}
-	content, err := a.RedeemInvitation(ctx, i.keyName())
+	content, err := a.RedeemInvitation(ctx, i.kvKeySuffix())
 	if client.StatusCode(err) == http.StatusNotFound {
 		return cli.Failf("The invitation of %s has been used, or has expired. Create another one with `ctl init -add`. If you do not know who used it, delete the token \"Agent %[1]s\" and rotate the gossip key first", i.hostName)
 	} else if err != nil {
@@ -149,8 +149,8 @@ func (i *invitation) redeemInto(ctx context.Context, dir string) error {
 	return nil
 }
 
-// joinCluster installs the agent on this host, or writes its files into a directory.
-func (o *initOptions) joinCluster(ctx context.Context, args []string) error {
+// installFromInvitation installs the agent on this host, or writes its files into a directory.
+func (o *initOptions) installFromInvitation(ctx context.Context, args []string) error {
 	encoded, err := o.f.ReadData(o.join)
 	if err != nil {
 		return err
@@ -172,7 +172,7 @@ func (o *initOptions) joinCluster(ctx context.Context, args []string) error {
 	if err != nil {
 		return err
 	}
-	if err := i.redeemInto(ctx, dir); err != nil {
+	if err := i.redeemAndWriteFiles(ctx, dir); err != nil {
 		return errors.Join(err, os.RemoveAll(dir))
 	}
 	binaryPath, err := os.Executable()
@@ -193,7 +193,7 @@ func (o *initOptions) joinCluster(ctx context.Context, args []string) error {
 
 // saveInvitationFiles writes the files of an invitation into a directory.
 func (o *initOptions) saveInvitationFiles(ctx context.Context, i *invitation, dir string) error {
-	if empty, err := isEmptyDir(dir); err != nil {
+	if empty, err := isMissingOrEmptyDir(dir); err != nil {
 		return err
 	} else if !empty {
 		return cli.Failf("%s is not empty. Nothing was done: give another directory", dir)
@@ -201,8 +201,8 @@ func (o *initOptions) saveInvitationFiles(ctx context.Context, i *invitation, di
 	if ok, err := o.change.Begin("write the files of %s into %s", i.hostName, dir); !ok {
 		return err
 	}
-	if err := i.redeemInto(ctx, dir); err != nil {
+	if err := i.redeemAndWriteFiles(ctx, dir); err != nil {
 		return err
 	}
-	return o.change.Record(dir, "The files of %s are in %s. Install them as root: %s", i.hostName, dir, installScriptPath(dir))
+	return o.change.Record(dir, "The files of %s are in %s. Install them as root: %s", i.hostName, dir, quotedInstallScriptPath(dir))
 }

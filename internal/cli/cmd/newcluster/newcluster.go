@@ -88,7 +88,7 @@ func (o *initOptions) runInit(cmd *cobra.Command, args []string) error {
 	case o.join != "" && hasHosts:
 		return cli.Usagef(cmd, "-join needs no machines: the invitation is for one machine")
 	case o.join != "":
-		return o.joinCluster(cmd.Context(), args)
+		return o.installFromInvitation(cmd.Context(), args)
 	case len(args) == 0:
 		return cli.Usagef(cmd, "The directory of the cluster's files is missing")
 	case o.renew && hasHosts:
@@ -100,7 +100,7 @@ func (o *initOptions) runInit(cmd *cobra.Command, args []string) error {
 	case o.add && cmd.Flags().Changed("datacenter"):
 		return cli.Usagef(cmd, "-datacenter is for new clusters: remove it")
 	case o.add:
-		return o.addHosts(cmd.Context(), args[0])
+		return o.addHostsToRunningCluster(cmd.Context(), args[0])
 	case len(o.servers) == 0:
 		return cli.Usagef(cmd, "A cluster needs a server: give its address with -servers, or three, separated by commas")
 	case !datacenterNamePattern().MatchString(o.datacenter):
@@ -111,7 +111,7 @@ func (o *initOptions) runInit(cmd *cobra.Command, args []string) error {
 }
 
 func (o *initOptions) createClusterDir(ctx context.Context, dir string) error {
-	if empty, err := isEmptyDir(dir); err != nil {
+	if empty, err := isMissingOrEmptyDir(dir); err != nil {
 		return err
 	} else if !empty {
 		return cli.Failf("%s is not empty. Nothing was written: give another directory, or -add to add machines to its cluster", dir)
@@ -197,9 +197,9 @@ func selfShellCommand() string {
 	return shellquote.Quote(self)
 }
 
-// installScriptPath returns the path of dir's install script as a shell command. A shell does not search the working
+// quotedInstallScriptPath returns the path of dir's install script as a shell command. A shell does not search the working
 // directory for it.
-func installScriptPath(dir string) string {
+func quotedInstallScriptPath(dir string) string {
 	path := filepath.Join(dir, installFile)
 	if path == installFile {
 		path = "./" + path
@@ -209,7 +209,7 @@ func installScriptPath(dir string) string {
 
 // installCommand returns the command that installs dir's files. It copies this binary to hosts that lack it.
 func installCommand(dir string) string {
-	command := installScriptPath(dir)
+	command := quotedInstallScriptPath(dir)
 	if ctl := selfShellCommand(); ctl != "ctl" {
 		command = "CTL=" + ctl + " " + command
 	}
@@ -258,7 +258,7 @@ func (o *initOptions) renewCertificates(dir string) error {
 		if err != nil {
 			return err
 		}
-		if err := hostFiles.replaceInDir(filepath.Join(dir, hostDir(m.Name))); err != nil {
+		if err := hostFiles.writeFilesToDir(filepath.Join(dir, hostDir(m.Name))); err != nil {
 			return err
 		}
 		if err := o.change.Record(m.Name, "%s has a new certificate.", m.Name); err != nil {
@@ -269,8 +269,8 @@ func (o *initOptions) renewCertificates(dir string) error {
 	return nil
 }
 
-// addHosts adds hosts to a running cluster, or replaces existing ones.
-func (o *initOptions) addHosts(ctx context.Context, dir string) error {
+// addHostsToRunningCluster adds hosts to a running cluster, or replaces existing ones.
+func (o *initOptions) addHostsToRunningCluster(ctx context.Context, dir string) error {
 	c, ca, err := loadClusterDir(dir)
 	if err != nil {
 		return err
@@ -293,7 +293,7 @@ func (o *initOptions) addHosts(ctx context.Context, dir string) error {
 	if err != nil {
 		return err
 	}
-	server, err := connectToFirstServer(ctx, serverURLs, pinnedCATLSConfig(sha256.Sum256(ca.Cert.Raw), ca.Cert), strings.TrimSpace(string(token)))
+	server, err := connectToAnyServer(ctx, serverURLs, pinnedCATLSConfig(sha256.Sum256(ca.Cert.Raw), ca.Cert), strings.TrimSpace(string(token)))
 	if err != nil {
 		return err
 	}
@@ -315,7 +315,7 @@ func (o *initOptions) addHosts(ctx context.Context, dir string) error {
 		if err != nil {
 			return err
 		}
-		if err := hostFiles.replaceInDir(filepath.Join(dir, hostDir(m.Name))); err != nil {
+		if err := hostFiles.writeFilesToDir(filepath.Join(dir, hostDir(m.Name))); err != nil {
 			return err
 		}
 	}
@@ -323,7 +323,7 @@ func (o *initOptions) addHosts(ctx context.Context, dir string) error {
 	if err != nil {
 		return err
 	}
-	if err := (fileSet{clusterFile: list, readmeFile: renderReadme(c)}).replaceInDir(dir); err != nil {
+	if err := (fileSet{clusterFile: list, readmeFile: renderReadme(c)}).writeFilesToDir(dir); err != nil {
 		return err
 	}
 	for _, m := range added {

@@ -242,7 +242,7 @@ func TestOnlyServersOfTheCAAreTrusted(t *testing.T) {
 		srv.StartTLS()
 		defer srv.Close()
 		for _, known := range [][]*x509.Certificate{nil, {cas[0].Cert}} { // a new host's, and the operator's
-			_, err = connectToFirstServer(t.Context(), []string{srv.URL}, pinnedCATLSConfig(sha256.Sum256(cas[0].Cert.Raw), known...), "secret")
+			_, err = connectToAnyServer(t.Context(), []string{srv.URL}, pinnedCATLSConfig(sha256.Sum256(cas[0].Cert.Raw), known...), "secret")
 			if (err == nil) != (c.wantErr == "") || err != nil && !strings.Contains(err.Error(), c.wantErr) {
 				t.Errorf("%s: %v, want %q", c.name, err, c.wantErr)
 			}
@@ -293,7 +293,7 @@ func TestFilesStayInTheDirectory(t *testing.T) {
 	if err := os.Symlink(outside, filepath.Join(dir, "link")); err != nil {
 		t.Fatal(err)
 	}
-	if err := (fileSet{"link/escaped": nil}).replaceInDir(dir); err == nil {
+	if err := (fileSet{"link/escaped": nil}).writeFilesToDir(dir); err == nil {
 		t.Error("replace wrote through a symbolic link, want an error")
 	}
 }
@@ -358,7 +358,7 @@ func TestSystemdUnitMatchesPackaging(t *testing.T) {
 
 func TestInstallScriptPath(t *testing.T) {
 	for dir, want := range map[string]string{".": "./install.sh", "my-cluster": "my-cluster/install.sh", "/a b": "'/a b/install.sh'"} {
-		if got := installScriptPath(dir); got != want {
+		if got := quotedInstallScriptPath(dir); got != want {
 			t.Errorf("the command for %q is %s, want %s", dir, got, want)
 		}
 	}

@@ -15,7 +15,7 @@ import (
 	"github.com/spf13/cobra"
 )
 
-func newGetConfigCommand(f *cli.Factory) *cobra.Command {
+func newAutopilotGetConfigCommand(f *cli.Factory) *cobra.Command {
 	var (
 		conn  *cli.Conn
 		out   *cli.Output
@@ -109,7 +109,7 @@ type setConfigOptions struct {
 	versionTag    string
 }
 
-func newSetConfigCommand(f *cli.Factory) *cobra.Command {
+func newAutopilotSetConfigCommand(f *cli.Factory) *cobra.Command {
 	o := &setConfigOptions{}
 	cmd := &cobra.Command{
 		Use:   "set-config [options]",
@@ -179,7 +179,7 @@ func (o *setConfigOptions) applyChangedFlags(cmd *cobra.Command, conf *api.Autop
 	}
 }
 
-func newStateCommand(f *cli.Factory) *cobra.Command {
+func newAutopilotStateCommand(f *cli.Factory) *cobra.Command {
 	var (
 		conn  *cli.Conn
 		out   *cli.Output
@@ -203,7 +203,7 @@ ctl operator autopilot state -format json`,
 				if err != nil {
 					return cli.Document[api.AutopilotServer]{}, nil, cli.Failf("Error querying Autopilot state: %w", err)
 				}
-				return stateDocument(state), nil, nil
+				return autopilotStateDocument(state), nil, nil
 			})
 			return err
 		},
@@ -214,14 +214,14 @@ ctl operator autopilot state -format json`,
 	return cmd
 }
 
-func stateDocument(state *api.AutopilotState) cli.Document[api.AutopilotServer] {
+func autopilotStateDocument(state *api.AutopilotState) cli.Document[api.AutopilotServer] {
 	head := struct {
 		api.AutopilotState
 		Servers any `json:",omitempty"` // shown as rows
 	}{AutopilotState: *state}
 	head.AutopilotState.Servers = nil
-	return cli.Document[api.AutopilotServer]{JSON: state, Head: head, Rows: sortedServers(state), Text: func(w io.Writer) error {
-		writeState(w, state)
+	return cli.Document[api.AutopilotServer]{JSON: state, Head: head, Rows: serversSortedByID(state), Text: func(w io.Writer) error {
+		writeAutopilotState(w, state)
 		return nil
 	}}
 }
@@ -249,8 +249,8 @@ func healthTone(s api.AutopilotServer) iostreams.Tone {
 	return iostreams.Bad
 }
 
-// sortedServers returns the servers of s, sorted by ID.
-func sortedServers(s *api.AutopilotState) []api.AutopilotServer {
+// serversSortedByID returns the servers of s, sorted by ID.
+func serversSortedByID(s *api.AutopilotState) []api.AutopilotServer {
 	var list []api.AutopilotServer
 	for _, id := range slices.Sorted(maps.Keys(s.Servers)) {
 		list = append(list, s.Servers[id])
@@ -258,7 +258,7 @@ func sortedServers(s *api.AutopilotState) []api.AutopilotServer {
 	return list
 }
 
-func writeState(w io.Writer, s *api.AutopilotState) {
+func writeAutopilotState(w io.Writer, s *api.AutopilotState) {
 	fmt.Fprintf(w, "Healthy:                      %v\n", s.Healthy)
 	fmt.Fprintf(w, "Failure Tolerance:            %d\n", s.FailureTolerance)
 	fmt.Fprintf(w, "Optimistic Failure Tolerance: %d\n", s.OptimisticFailureTolerance)
@@ -268,8 +268,8 @@ func writeState(w io.Writer, s *api.AutopilotState) {
 		writeIDs(w, "Read Replicas", s.ReadReplicas)
 	}
 	fmt.Fprintln(w, "Servers:")
-	for _, server := range sortedServers(s) {
-		writeServer(w, server)
+	for _, server := range serversSortedByID(s) {
+		writeAutopilotServer(w, server)
 	}
 }
 
@@ -280,7 +280,7 @@ func writeIDs(w io.Writer, title string, ids []string) {
 	}
 }
 
-func writeServer(w io.Writer, s api.AutopilotServer) {
+func writeAutopilotServer(w io.Writer, s api.AutopilotServer) {
 	fmt.Fprintf(w, "   %s\n", s.ID)
 	line := func(label string, value any) { fmt.Fprintf(w, "      %-16s %v\n", label+":", value) }
 	line("Name", s.Name)

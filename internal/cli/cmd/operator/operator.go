@@ -22,12 +22,12 @@ ctl operator raft remove-peer -address 10.0.0.3:8300`,
 			`ctl operator autopilot state
 ctl operator autopilot get-config
 ctl operator autopilot set-config -cleanup-dead-servers=false`,
-			newGetConfigCommand(f), newSetConfigCommand(f), newStateCommand(f)),
+			newAutopilotGetConfigCommand(f), newAutopilotSetConfigCommand(f), newAutopilotStateCommand(f)),
 		cli.Group("replication", "Manage replication from other datacenters", `ctl operator replication accept -dry-run dc1
 ctl operator replication accept -datacenter dc2 -yes dc1`,
-			newAcceptCommand(f)),
+			newReplicationAcceptCommand(f)),
 		cli.Group("usage", "See how much is registered", `ctl operator usage instances
 ctl operator usage instances -all-datacenters`,
-			newUsageCommand(f)),
+			newUsageInstancesCommand(f)),
 	)
 }

@@ -29,13 +29,13 @@ ctl operator raft list-peers -stale -format json`,
 			if err != nil {
 				return err
 			}
-			id := func(p peerRow) string { return p.ID }
-			_, err = cli.ReadDocument(cmd.Context(), watch, peerView, id, func(q *api.QueryOptions) (cli.Document[peerRow], *api.QueryMeta, error) {
+			id := func(p raftPeerRow) string { return p.ID }
+			_, err = cli.ReadDocument(cmd.Context(), watch, peerView, id, func(q *api.QueryOptions) (cli.Document[raftPeerRow], *api.QueryMeta, error) {
 				conf, err := client.Operator().RaftGetConfiguration(q)
 				if err != nil {
-					return cli.Document[peerRow]{}, nil, cli.Failf("Error getting peers: %w", err)
+					return cli.Document[raftPeerRow]{}, nil, cli.Failf("Error getting peers: %w", err)
 				}
-				return cli.Document[peerRow]{JSON: conf, Rows: buildPeerRows(conf.Servers)}, nil, nil
+				return cli.Document[raftPeerRow]{JSON: conf, Rows: buildRaftPeerRows(conf.Servers)}, nil, nil
 			})
 			return err
 		},
@@ -46,35 +46,35 @@ ctl operator raft list-peers -stale -format json`,
 	return cmd
 }
 
-// peerRow is a Raft server and its leader, which is nil if unknown.
-type peerRow struct {
+// raftPeerRow is a Raft server and its leader, which is nil if unknown.
+type raftPeerRow struct {
 	*api.RaftServer
 	leader *api.RaftServer
 }
 
-func buildPeerRows(servers []*api.RaftServer) []peerRow {
+func buildRaftPeerRows(servers []*api.RaftServer) []raftPeerRow {
 	var leader *api.RaftServer
 	for _, s := range servers {
 		if s.Leader {
 			leader = s
 		}
 	}
-	list := make([]peerRow, len(servers))
+	list := make([]raftPeerRow, len(servers))
 	for i, s := range servers {
-		list[i] = peerRow{s, leader}
+		list[i] = raftPeerRow{s, leader}
 	}
 	return list
 }
 
-func (p peerRow) raftState() string {
+func (p raftPeerRow) raftState() string {
 	if p.Leader {
 		return "leader"
 	}
 	return "follower"
 }
 
-// formatLag describes how many entries the peer's log is behind the leader's.
-func (p peerRow) formatLag() string {
+// formatEntriesBehindLeader describes how many entries the peer's log is behind the leader's.
+func (p raftPeerRow) formatEntriesBehindLeader() string {
 	switch {
 	case p.Leader || p.leader == nil:
 		return "-"
@@ -85,17 +85,17 @@ func (p peerRow) formatLag() string {
 	}
 }
 
-var peerView = cli.View[peerRow]{
-	JSON: func(p peerRow) any { return p.RaftServer },
-	Columns: []cli.Column[peerRow]{
-		{Name: "Node", Value: func(p peerRow) string { return p.Node }},
-		{Name: "ID", Value: func(p peerRow) string { return p.ID }},
-		{Name: "Address", Value: func(p peerRow) string { return p.Address }},
-		{Name: "State", Value: peerRow.raftState},
-		{Name: "Voter", Value: func(p peerRow) string { return strconv.FormatBool(p.Voter) }},
-		{Name: "RaftProtocol", Value: func(p peerRow) string { return p.ProtocolVersion }},
-		{Name: "Commit Index", Value: func(p peerRow) string { return strconv.FormatUint(p.LastIndex, 10) }},
-		{Name: "Trails Leader By", Value: peerRow.formatLag},
+var peerView = cli.View[raftPeerRow]{
+	JSON: func(p raftPeerRow) any { return p.RaftServer },
+	Columns: []cli.Column[raftPeerRow]{
+		{Name: "Node", Value: func(p raftPeerRow) string { return p.Node }},
+		{Name: "ID", Value: func(p raftPeerRow) string { return p.ID }},
+		{Name: "Address", Value: func(p raftPeerRow) string { return p.Address }},
+		{Name: "State", Value: raftPeerRow.raftState},
+		{Name: "Voter", Value: func(p raftPeerRow) string { return strconv.FormatBool(p.Voter) }},
+		{Name: "RaftProtocol", Value: func(p raftPeerRow) string { return p.ProtocolVersion }},
+		{Name: "Commit Index", Value: func(p raftPeerRow) string { return strconv.FormatUint(p.LastIndex, 10) }},
+		{Name: "Trails Leader By", Value: raftPeerRow.formatEntriesBehindLeader},
 	},
 }
 

@@ -6,7 +6,7 @@ import (
 	"github.com/spf13/cobra"
 )
 
-func newAcceptCommand(f *cli.Factory) *cobra.Command {
+func newReplicationAcceptCommand(f *cli.Factory) *cobra.Command {
 	var (
 		conn   *cli.Conn
 		change *cli.Change

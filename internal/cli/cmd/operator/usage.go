@@ -21,7 +21,7 @@ type usageOptions struct {
 	allDatacenters, billable, connect bool
 }
 
-func newUsageCommand(f *cli.Factory) *cobra.Command {
+func newUsageInstancesCommand(f *cli.Factory) *cobra.Command {
 	o := &usageOptions{}
 	cmd := &cobra.Command{
 		Use:   "instances [options]",

@@ -29,8 +29,8 @@ func (d *serviceDefinition) serviceID() string {
 	return d.Name
 }
 
-// describeServices lists the service IDs for messages.
-func describeServices(list []*serviceDefinition) string {
+// formatServiceIDs lists the service IDs for messages.
+func formatServiceIDs(list []*serviceDefinition) string {
 	names := make([]string, len(list))
 	for i, d := range list {
 		names[i] = d.serviceID()
@@ -125,7 +125,7 @@ func (o *registerOptions) definitionFromFlags() ([]*serviceDefinition, error) {
 	if len(tagged) > 0 {
 		body["TaggedAddresses"] = tagged
 	}
-	if o.check != (checkFlags{}) {
+	if o.check != (healthCheckFlags{}) {
 		if err := o.check.validateAndSetDefaults(); err != nil {
 			return nil, err
 		}
@@ -136,7 +136,7 @@ func (o *registerOptions) definitionFromFlags() ([]*serviceDefinition, error) {
 }
 
 // validateAndSetDefaults validates the check and sets its default interval.
-func (c *checkFlags) validateAndSetDefaults() error {
+func (c *healthCheckFlags) validateAndSetDefaults() error {
 	var kinds []string
 	for _, k := range []struct{ flag, value string }{{"-check-http", c.HTTP}, {"-check-tcp", c.TCP}, {"-check-ttl", c.TTL}} {
 		if k.value != "" {

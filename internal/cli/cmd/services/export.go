@@ -59,7 +59,7 @@ exported-services; ctl config write removes them. ctl peering connects the clust
 		if err := change.Record(*name, "Successfully exported service %q to cluster peers %q", *name, list); err != nil {
 			return err
 		}
-		for _, missing := range missingNameWarnings(client, conn.QueryOptions(cmd.Context()), *name, *peers) {
+		for _, missing := range missingServiceOrPeerWarnings(client, conn.QueryOptions(cmd.Context()), *name, *peers) {
 			fmt.Fprintln(f.Streams.Err, missing)
 		}
 		return nil
@@ -68,9 +68,9 @@ exported-services; ctl config write removes them. ctl peering connects the clust
 	return cmd
 }
 
-// missingNameWarnings returns a warning for each service or peer in an export that does not exist yet. Read errors are
+// missingServiceOrPeerWarnings returns a warning for each service or peer in an export that does not exist yet. Read errors are
 // ignored, because the export has already succeeded.
-func missingNameWarnings(client *api.Client, q *api.QueryOptions, service string, peers []string) (missing []string) {
+func missingServiceOrPeerWarnings(client *api.Client, q *api.QueryOptions, service string, peers []string) (missing []string) {
 	if service != "*" {
 		if found, _, err := client.Catalog().Service(service, "", q); err == nil && len(found) == 0 {
 			missing = append(missing, fmt.Sprintf("The service %q has no instance yet; `ctl services list` lists all services.", service))

@@ -73,8 +73,8 @@ type serviceSummary struct {
 	Tags        []string
 }
 
-// countColumn returns a numeric column; values above zero are shown in tone.
-func countColumn(name string, tone iostreams.Tone, n func(serviceSummary) int) cli.Column[serviceSummary] {
+// newCountColumn returns a numeric column; values above zero are shown in tone.
+func newCountColumn(name string, tone iostreams.Tone, n func(serviceSummary) int) cli.Column[serviceSummary] {
 	return cli.Column[serviceSummary]{
 		Name:  name,
 		Value: func(s serviceSummary) string { return strconv.Itoa(n(s)) },
@@ -91,11 +91,11 @@ var summaryView = cli.View[serviceSummary]{
 	Empty: "No services match.",
 	Columns: []cli.Column[serviceSummary]{
 		{Name: "Service", Value: func(s serviceSummary) string { return s.Service }},
-		countColumn("Instances", iostreams.Plain, func(s serviceSummary) int { return s.Instances }),
-		countColumn("Passing", iostreams.Good, func(s serviceSummary) int { return s.Passing }),
-		countColumn("Warning", iostreams.Warn, func(s serviceSummary) int { return s.Warning }),
-		countColumn("Critical", iostreams.Bad, func(s serviceSummary) int { return s.Critical }),
-		countColumn("Maintenance", iostreams.Warn, func(s serviceSummary) int { return s.Maintenance }),
+		newCountColumn("Instances", iostreams.Plain, func(s serviceSummary) int { return s.Instances }),
+		newCountColumn("Passing", iostreams.Good, func(s serviceSummary) int { return s.Passing }),
+		newCountColumn("Warning", iostreams.Warn, func(s serviceSummary) int { return s.Warning }),
+		newCountColumn("Critical", iostreams.Bad, func(s serviceSummary) int { return s.Critical }),
+		newCountColumn("Maintenance", iostreams.Warn, func(s serviceSummary) int { return s.Maintenance }),
 		{Name: "Tags", Value: func(s serviceSummary) string { return strings.Join(s.Tags, ",") }},
 	},
 }
@@ -119,11 +119,11 @@ func (o *listOptions) runList(ctx context.Context) error {
 // fetchSummaries requests the summaries or, if the agent does not support them, computes them from all services.
 func (o *listOptions) fetchSummaries(client *api.Client, q *api.QueryOptions) ([]serviceSummary, *api.QueryMeta, error) {
 	if o.peer != "" {
-		list, err := summarizeImportedServices(client, o.peer, q)
+		list, err := fetchImportedHealthCounts(client, o.peer, q)
 		return list, nil, err
 	}
 	if o.noSummaryEndpoint {
-		list, err := summarizeCatalogServices(client, q)
+		list, err := fetchCatalogHealthCounts(client, q)
 		return list, nil, err
 	}
 	rows, resp, err := o.conn.API().ServiceSummaries(q.Context(), agentconn.ReadOptions(q, nil))
@@ -138,18 +138,18 @@ func (o *listOptions) fetchSummaries(client *api.Client, q *api.QueryOptions) ([
 	return list, &api.QueryMeta{LastIndex: resp.Index}, err
 }
 
-// summarizeCatalogServices requests the names and then the instances of every service. Consul's API has no
+// fetchCatalogHealthCounts requests the names and then the instances of every service. Consul's API has no
 // endpoint that counts instances including those without checks.
-func summarizeCatalogServices(client *api.Client, q *api.QueryOptions) ([]serviceSummary, error) {
+func fetchCatalogHealthCounts(client *api.Client, q *api.QueryOptions) ([]serviceSummary, error) {
 	tags, _, err := client.Catalog().Services(q)
 	if err != nil {
 		return nil, err
 	}
-	return summarizeServices(client, slices.Sorted(maps.Keys(tags)), q)
+	return fetchServiceHealthCounts(client, slices.Sorted(maps.Keys(tags)), q)
 }
 
-// summarizeImportedServices requests the services that a peer exports. Catalog listings do not include them.
-func summarizeImportedServices(client *api.Client, peer string, q *api.QueryOptions) ([]serviceSummary, error) {
+// fetchImportedHealthCounts requests the services that a peer exports. Catalog listings do not include them.
+func fetchImportedHealthCounts(client *api.Client, peer string, q *api.QueryOptions) ([]serviceSummary, error) {
 	p, _, err := client.Peerings().Read(q.Context(), peer, q)
 	if err != nil {
 		return nil, err
@@ -159,15 +159,15 @@ func summarizeImportedServices(client *api.Client, peer string, q *api.QueryOpti
 	}
 	peerQuery := *q
 	peerQuery.Peer = peer
-	return summarizeServices(client, slices.Sorted(slices.Values(p.StreamStatus.ImportedServices)), &peerQuery)
+	return fetchServiceHealthCounts(client, slices.Sorted(slices.Values(p.StreamStatus.ImportedServices)), &peerQuery)
 }
 
 func peeringNotFoundError(name string) error {
 	return failure.Newf(failure.NotFound, "there is no peering with the name %q. `ctl peering list` lists all", name)
 }
 
-// summarizeServices requests the instances of each service.
-func summarizeServices(client *api.Client, names []string, q *api.QueryOptions) ([]serviceSummary, error) {
+// fetchServiceHealthCounts requests the instances of each service.
+func fetchServiceHealthCounts(client *api.Client, names []string, q *api.QueryOptions) ([]serviceSummary, error) {
 	list := make([]serviceSummary, len(names))
 	group, ctx := errgroup.WithContext(q.Context())
 	group.SetLimit(maxConcurrentRequests)
@@ -177,7 +177,7 @@ func summarizeServices(client *api.Client, names []string, q *api.QueryOptions) 
 			if err != nil {
 				return err
 			}
-			list[i] = summarizeInstances(name, instances)
+			list[i] = countInstancesByHealth(name, instances)
 			return nil
 		})
 	}
@@ -188,7 +188,7 @@ func summarizeServices(client *api.Client, names []string, q *api.QueryOptions) 
 	return slices.DeleteFunc(list, func(s serviceSummary) bool { return s.Instances == 0 }), nil
 }
 
-func summarizeInstances(name string, instances []*api.ServiceEntry) serviceSummary {
+func countInstancesByHealth(name string, instances []*api.ServiceEntry) serviceSummary {
 	s := serviceSummary{Service: name, Instances: len(instances)}
 	for _, i := range instances {
 		s.Tags = append(s.Tags, i.Service.Tags...)

@@ -39,11 +39,11 @@ type registerOptions struct {
 	id, name, kind, address, socket string
 	port                            int
 	tags, meta, tagged              []string
-	check                           checkFlags
+	check                           healthCheckFlags
 }
 
-// checkFlags is the health check given by the -check-* flags.
-type checkFlags struct {
+// healthCheckFlags is the health check given by the -check-* flags.
+type healthCheckFlags struct {
 	HTTP     string `json:",omitempty"`
 	TCP      string `json:",omitempty"`
 	TTL      string `json:",omitempty"`
@@ -102,7 +102,7 @@ func (o *registerOptions) runRegister(cmd *cobra.Command, args []string) error {
 	if err != nil {
 		return err
 	}
-	if ok, err := o.change.Begin("register %s", describeServices(list)); !ok {
+	if ok, err := o.change.Begin("register %s", formatServiceIDs(list)); !ok {
 		return err
 	}
 	for _, d := range list {
@@ -167,7 +167,7 @@ ctl services deregister web.json`,
 			if err != nil {
 				return err
 			}
-			if ok, err := change.Begin("deregister %s", describeServices(list)); !ok {
+			if ok, err := change.Begin("deregister %s", formatServiceIDs(list)); !ok {
 				return err
 			}
 			for _, d := range list {

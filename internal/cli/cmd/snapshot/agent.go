@@ -5,9 +5,9 @@ import (
 	"github.com/spf13/cobra"
 )
 
-// newAgentCommand returns `ctl snapshot agent`, which does nothing: Consul has a separate process for scheduled
+// newAgentStubCommand returns `ctl snapshot agent`, which does nothing: Consul has a separate process for scheduled
 // snapshots, but here the leader saves them.
-func newAgentCommand() *cobra.Command {
+func newAgentStubCommand() *cobra.Command {
 	return &cobra.Command{
 		Use:                "agent",
 		Short:              "Not needed: the leader saves scheduled snapshots",

@@ -22,7 +22,7 @@ func NewCommand(f *cli.Factory) *cobra.Command {
 	return cli.Group("snapshot", "Save and restore the state of the servers",
 		`ctl snapshot save backup.snap
 ctl snapshot inspect backup.snap
-ctl snapshot restore backup.snap`, newSaveCommand(f), newRestoreCommand(f), newInspectCommand(f), newAgentCommand())
+ctl snapshot restore backup.snap`, newSaveCommand(f), newRestoreCommand(f), newInspectCommand(f), newAgentStubCommand())
 }
 
 // progressReader adds the bytes read to a progress bar.
@@ -120,7 +120,7 @@ ctl snapshot save - | ssh vault01 'cat > backup.snap'`,
 			}
 			var meta *snapshot.Meta
 			// The output is opened first, so that a pipe's reader sees EOF if the request fails.
-			err = writeOutput(f.Streams, name, func(out io.Writer) error {
+			err = withOutputWriter(f.Streams, name, func(out io.Writer) error {
 				bar := progress.Start(cli.Work{What: "Saving"})
 				defer bar.Stop()
 				state, _, err := client.Snapshot().Save(conn.QueryOptions(cmd.Context()))
@@ -128,7 +128,7 @@ ctl snapshot save - | ssh vault01 'cat > backup.snap'`,
 					return cli.Failf("Error saving snapshot: %w", err)
 				}
 				defer state.Close()
-				meta, err = copyVerified(out, progressReader{state, bar})
+				meta, err = copyAndVerifyArchive(out, progressReader{state, bar})
 				return err
 			})
 			if err != nil {
@@ -145,7 +145,7 @@ ctl snapshot save - | ssh vault01 'cat > backup.snap'`,
 }
 
 // appendFilenameParts inserts values from the agent's config into a file name, before its extension.
-func appendFilenameParts(name string, parts []string, config map[string]any) (string, error) {
+func appendFilenameParts(name string, parts []string, agentConfig map[string]any) (string, error) {
 	extension := filepath.Ext(name)
 	name = strings.TrimSuffix(name, extension)
 	for _, part := range parts {
@@ -153,7 +153,7 @@ func appendFilenameParts(name string, parts []string, config map[string]any) (st
 		if key == "" {
 			return "", cli.Failf("-append-filename: %q is not one of version, dc, node and status", part)
 		}
-		value := fmt.Sprint(config[key])
+		value := fmt.Sprint(agentConfig[key])
 		if key == "Server" {
 			value = map[string]string{"true": "leader"}[value]
 		}
@@ -182,8 +182,8 @@ func (s *errorRecordingWriter) Write(b []byte) (n int, err error) {
 	return n, err
 }
 
-// copyVerified copies an archive from r to w, and fails if it is truncated or corrupt.
-func copyVerified(w io.Writer, r io.Reader) (*snapshot.Meta, error) {
+// copyAndVerifyArchive copies an archive from r to w, and fails if it is truncated or corrupt.
+func copyAndVerifyArchive(w io.Writer, r io.Reader) (*snapshot.Meta, error) {
 	out := &errorRecordingWriter{Writer: w}
 	meta, err := verifyArchive(io.TeeReader(r, out))
 	switch {

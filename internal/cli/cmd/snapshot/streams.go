@@ -24,8 +24,8 @@ func isStandardOutput(s *iostreams.Streams, name string) bool {
 	return err == nil && openErr == nil && os.SameFile(named, open)
 }
 
-// writeOutput calls write with the destination of a snapshot, unless that is a terminal. See [outfile.Write].
-func writeOutput(s *iostreams.Streams, name string, write func(io.Writer) error) error {
+// withOutputWriter calls write with the destination of a snapshot, unless that is a terminal. See [outfile.Write].
+func withOutputWriter(s *iostreams.Streams, name string, write func(io.Writer) error) error {
 	errTerminal := cli.Failf("A snapshot is not written to a terminal: name a file, or redirect the output")
 	if isStandardOutput(s, name) {
 		if s.OutTerminal {

@@ -32,7 +32,7 @@ type certOptions struct {
 	dnsNames, addresses []string
 }
 
-func newCertCommand(f *cli.Factory) *cobra.Command {
+func newCertCreateCommand(f *cli.Factory) *cobra.Command {
 	o := &certOptions{f: f}
 	cmd := &cobra.Command{
 		Use:   "create [options]",

@@ -162,7 +162,7 @@ func (o *inspectOptions) inspectFileOrAddress(ctx context.Context, arg string, r
 			out.Problems = append(out.Problems, keyMismatchProblems(certs[0], key)...)
 		}
 	} else if host, port, splitErr := net.SplitHostPort(arg); splitErr == nil && host != "" && port != "" {
-		if certs, out.Connection, err = o.fetchPeerCertificates(ctx, arg); err != nil {
+		if certs, out.Connection, err = o.fetchPresentedCertificates(ctx, arg); err != nil {
 			return out, err
 		}
 	} else {
@@ -174,7 +174,7 @@ func (o *inspectOptions) inspectFileOrAddress(ctx context.Context, arg string, r
 	out.Problems = append(out.Problems, o.findCertProblems(certs, roots)...)
 	if roots != nil {
 		out.Chain = "leads to " + o.ca
-		if err := verifyChain(certs, roots); err != nil {
+		if err := verifyChainIgnoringExpiry(certs, roots); err != nil {
 			out.Chain = err.Error()
 		}
 	}
@@ -198,15 +198,15 @@ func (o *inspectOptions) findCertProblems(certs []*x509.Certificate, roots *x509
 		}
 	}
 	if roots != nil {
-		if err := verifyChain(certs, roots); err != nil {
+		if err := verifyChainIgnoringExpiry(certs, roots); err != nil {
 			all = append(all, fmt.Sprintf("was not issued by %s: %v", o.ca, err))
 		}
 	}
 	return all
 }
 
-// verifyChain returns an error if the first certificate does not chain to roots. It ignores the validity period.
-func verifyChain(certs []*x509.Certificate, roots *x509.CertPool) error {
+// verifyChainIgnoringExpiry returns an error if the first certificate does not chain to roots. It ignores the validity period.
+func verifyChainIgnoringExpiry(certs []*x509.Certificate, roots *x509.CertPool) error {
 	intermediates := x509.NewCertPool()
 	for _, c := range certs[1:] {
 		intermediates.AddCert(c)
@@ -256,8 +256,8 @@ func keyMismatchProblems(cert *x509.Certificate, keyPEM []byte) []string {
 	return nil
 }
 
-// fetchPeerCertificates returns the certificates that a port presents.
-func (o *inspectOptions) fetchPeerCertificates(ctx context.Context, address string) ([]*x509.Certificate, string, error) {
+// fetchPresentedCertificates returns the certificates that a port presents.
+func (o *inspectOptions) fetchPresentedCertificates(ctx context.Context, address string) ([]*x509.Certificate, string, error) {
 	var state *tls.ConnectionState
 	conf := &tls.Config{
 		InsecureSkipVerify: true, // invalid certificates are shown, too

@@ -26,10 +26,10 @@ func NewCommand(f *cli.Factory) *cobra.Command {
 ctl tls cert create -server -dc dc1
 ctl tls inspect -ca-file consul-agent-ca.pem 10.0.0.1:8300`,
 		cli.Group("ca", "Create a certificate authority", `ctl tls ca create
-ctl tls ca create -domain example -days 3650`, newCACommand(f)),
+ctl tls ca create -domain example -days 3650`, newCACreateCommand(f)),
 		cli.Group("cert", "Create certificates", `ctl tls cert create -server -dc dc1
 ctl tls cert create -client
-ctl tls cert create -cli`, newCertCommand(f)),
+ctl tls cert create -cli`, newCertCreateCommand(f)),
 		newInspectCommand(f),
 	)
 }
@@ -42,7 +42,7 @@ type caOptions struct {
 	constraints                 []string
 }
 
-func newCACommand(f *cli.Factory) *cobra.Command {
+func newCACreateCommand(f *cli.Factory) *cobra.Command {
 	o := &caOptions{}
 	cmd := &cobra.Command{
 		Use:   "create [options]",

@@ -171,7 +171,7 @@ func CheckContents(rt *config.Runtime) ([]config.Warning, error) {
 	var found findingCollector
 	_, err := tlsconf.New(rt.TLSConfig(nil))
 	found.addResult(nil, err)
-	found.addResult(validateServices(rt.Config))
+	found.addResult(validateServiceDefinitions(rt.Config))
 	found.addResult(nil, validateWatches(rt.Config))
 	_, err = definitions.Entries(rt.Config)
 	found.addResult(nil, err)
@@ -221,8 +221,8 @@ func nonLocalAddressWarnings(rt *config.Runtime) []config.Warning {
 	return warnings
 }
 
-// validateServices validates the services and checks defined in the files.
-func validateServices(c *config.Config) ([]config.Warning, error) {
+// validateServiceDefinitions validates the services and checks defined in the files.
+func validateServiceDefinitions(c *config.Config) ([]config.Warning, error) {
 	d, err := definitions.Read(c)
 	if err != nil || len(d.Orphans) == 0 {
 		return d.Warnings, err

@@ -42,9 +42,9 @@ func parseCondition(args []string) (condition, error) {
 		c, err = parseServiceCondition(strings.TrimPrefix(first, servicePrefix), rest)
 	case first == "kv":
 		maxArgs = 2
-		c, err = parseKeyCondition(rest)
-	case isKeyValuePair(first):
-		c, err = parseKeyCondition(args[:1])
+		c, err = parseKVCondition(rest)
+	case looksLikeKVCondition(first):
+		c, err = parseKVCondition(args[:1])
 	default:
 		return nil, fmt.Errorf("unknown condition %q: use leader, members=N, service/NAME or kv KEY", first)
 	}
@@ -57,9 +57,9 @@ func parseCondition(args []string) (condition, error) {
 	return c, nil
 }
 
-// isKeyValuePair reports whether s is KEY=VALUE. Words that are similar to the other conditions are not
+// looksLikeKVCondition reports whether s is KEY=VALUE. Words that are similar to the other conditions are not
 // treated as keys, because waiting for a key that is never written would last until the timeout.
-func isKeyValuePair(s string) bool {
+func looksLikeKVCondition(s string) bool {
 	name, _, ok := strings.Cut(s, "=")
 	like := func(word string) bool { return strings.HasPrefix(strings.ToLower(name), word) }
 	return ok && name != "" && !like("member") && !like("leader") && !like("service") && !strings.ContainsAny(name, "<> ")
@@ -194,13 +194,13 @@ func formatCountWithNames(n int, label string, names []string) string {
 	}
 }
 
-type keyCondition struct {
+type kvCondition struct {
 	name     string
 	value    string
 	anyValue bool // any value is accepted
 }
 
-func parseKeyCondition(rest []string) (condition, error) {
+func parseKVCondition(rest []string) (condition, error) {
 	if len(rest) == 0 {
 		return nil, fmt.Errorf("a key is missing: write kv KEY or kv KEY=VALUE")
 	}
@@ -208,17 +208,17 @@ func parseKeyCondition(rest []string) (condition, error) {
 	if name = strings.TrimPrefix(name, "/"); name == "" {
 		return nil, fmt.Errorf("%q contains no key: write kv KEY or kv KEY=VALUE", rest[0])
 	}
-	return keyCondition{name, value, !given}, nil
+	return kvCondition{name, value, !given}, nil
 }
 
-func (k keyCondition) String() string {
+func (k kvCondition) String() string {
 	if k.anyValue {
 		return "kv " + k.name
 	}
 	return fmt.Sprintf("kv %s=%s", k.name, k.value)
 }
 
-func (k keyCondition) queryAndEvaluate(client *api.Client, q *api.QueryOptions) (bool, string, uint64, error) {
+func (k kvCondition) queryAndEvaluate(client *api.Client, q *api.QueryOptions) (bool, string, uint64, error) {
 	pair, meta, err := client.KV().Get(k.name, q)
 	switch {
 	case err != nil:

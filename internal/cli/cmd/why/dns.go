@@ -12,9 +12,9 @@ import (
 // nodesPerRequest limits the length of a URL.
 const nodesPerRequest = 100
 
-// excludeHiddenFromDNS marks the instances that the agent's DNS token cannot read as excluded from DNS. It adds to gaps
+// markHiddenFromDNSToken marks the instances that the agent's DNS token cannot read as excluded from DNS. It adds to gaps
 // if that cannot be determined. Consul agents do not report it.
-func (o *whyOptions) excludeHiddenFromDNS(ctx context.Context, service string, list []instanceReport, gaps *health.Gaps) {
+func (o *whyOptions) markHiddenFromDNSToken(ctx context.Context, service string, list []instanceReport, gaps *health.Gaps) {
 	for chunk := range slices.Chunk(list, nodesPerRequest) {
 		nodes := make([]string, len(chunk))
 		for i := range chunk {

@@ -12,9 +12,9 @@ import (
 // historyTimeout is the timeout for reading the history, which is optional.
 const historyTimeout = 2 * time.Second
 
-// annotateChangeTimes sets Since or Before of each exclusion. Without a history, as with Consul agents, it changes
+// annotateExclusionTimes sets Since or Before of each exclusion. Without a history, as with Consul agents, it changes
 // nothing.
-func (o *whyOptions) annotateChangeTimes(ctx context.Context, list []instanceReport) {
+func (o *whyOptions) annotateExclusionTimes(ctx context.Context, list []instanceReport) {
 	ctx, cancel := context.WithTimeout(ctx, historyTimeout)
 	defer cancel()
 	h, _, err := o.conn.API().History(ctx, client.Options{Query: url.Values{"kind": {"health"}}})

@@ -108,7 +108,7 @@ func (o *whyOptions) runWhyTraffic(ctx context.Context, from, to string) error {
 		if !gaps.Any() {
 			o.conn.ClearIncomplete()
 		}
-		verdict = exitError(!slices.ContainsFunc(list, func(c trafficPath) bool { return c.firstFailedStep() == nil }), gaps)
+		verdict = exitErrorForVerdict(!slices.ContainsFunc(list, func(c trafficPath) bool { return c.firstFailedStep() == nil }), gaps)
 		return cli.Document[trafficPath]{JSON: list, Rows: list, Text: func(w io.Writer) error { return writeTrafficPaths(w, from, to, list) }}, nil, err
 	})
 	return cmp.Or(err, verdict)

@@ -146,25 +146,25 @@ func (o *whyOptions) runWhyService(ctx context.Context, name string) error {
 		case len(entries) == 0 && first:
 			return cli.Document[instanceReport]{}, nil, o.serviceNotFoundError(ctx, client, agent, name)
 		}
-		list := o.explainInstances(ctx, entries, agent.onlyPassing, name)
+		list := o.explainInstanceDiscoverability(ctx, entries, agent.onlyPassing, name)
 		// Hidden instances may be healthy.
 		failed := !gaps.IsFiltered() && !slices.ContainsFunc(list, func(i instanceReport) bool { return i.DNS })
 		failed = o.annotateFailingProxies(q.Context(), name, list, &gaps) || failed
-		o.excludeHiddenFromDNS(ctx, name, list, &gaps) // not a service failure: the cluster may not use DNS
+		o.markHiddenFromDNSToken(ctx, name, list, &gaps) // not a service failure: the cluster may not use DNS
 		for i := range list {
 			list[i].Unknown = gaps.Causes()
 		}
 		if !gaps.Any() {
 			o.conn.ClearIncomplete()
 		}
-		verdict = exitError(failed, gaps)
+		verdict = exitErrorForVerdict(failed, gaps)
 		return cli.Document[instanceReport]{JSON: list, Rows: list, Text: func(w io.Writer) error { return writeServiceReport(w, name, agent, list, time.Now()) }}, meta, nil
 	})
 	return cmp.Or(err, verdict)
 }
 
-// exitError returns the error with which the command exits. failed reports whether the data shows a failure.
-func exitError(failed bool, gaps health.Gaps) error {
+// exitErrorForVerdict returns the error with which the command exits. failed reports whether the data shows a failure.
+func exitErrorForVerdict(failed bool, gaps health.Gaps) error {
 	switch {
 	case failed:
 		return cli.ErrUnhealthy
@@ -175,18 +175,18 @@ func exitError(failed bool, gaps health.Gaps) error {
 	}
 }
 
-// explainInstances returns a report for each instance of the named service, fully excluded ones first.
-func (o *whyOptions) explainInstances(ctx context.Context, entries []*consulapi.ServiceEntry, onlyPassing bool, name string) []instanceReport {
+// explainInstanceDiscoverability returns a report for each instance of the named service, fully excluded ones first.
+func (o *whyOptions) explainInstanceDiscoverability(ctx context.Context, entries []*consulapi.ServiceEntry, onlyPassing bool, name string) []instanceReport {
 	list := make([]instanceReport, 0, len(entries))
 	excluded := false
 	for _, e := range entries {
-		i := explainInstance(e, o.tag, onlyPassing)
+		i := applyDiscoveryRules(e, o.tag, onlyPassing)
 		i.DNS = i.DNS && !strings.Contains(name, ".")
 		excluded = excluded || len(i.Reasons) > 0
 		list = append(list, i)
 	}
 	if excluded {
-		o.annotateChangeTimes(ctx, list)
+		o.annotateExclusionTimes(ctx, list)
 	}
 	slices.SortFunc(list, func(a, b instanceReport) int {
 		return cmp.Or(a.sortRank()-b.sortRank(), strings.Compare(a.Node, b.Node), strings.Compare(a.ServiceID, b.ServiceID))
@@ -232,8 +232,8 @@ func fetchAgentInfo(client *consulapi.Client) agentInfo {
 	return s
 }
 
-// explainInstance applies the rules of DNS and of ?passing to one instance.
-func explainInstance(e *consulapi.ServiceEntry, tag string, onlyPassing bool) instanceReport {
+// applyDiscoveryRules applies the rules of DNS and of ?passing to one instance.
+func applyDiscoveryRules(e *consulapi.ServiceEntry, tag string, onlyPassing bool) instanceReport {
 	i := instanceReport{
 		Node: e.Node.Node, ServiceID: e.Service.ID, Tags: e.Service.Tags,
 		Address: net.JoinHostPort(cmp.Or(e.Service.Address, e.Node.Address), strconv.Itoa(e.Service.Port)),
