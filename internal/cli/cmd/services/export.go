@@ -99,11 +99,11 @@ func fetchExportedServicesEntry(client *api.Client, q *api.QueryOptions) (*api.E
 }
 
 // addConsumers adds peers to a service's consumers. It returns false if all of them are consumers already.
-func addConsumers(entry *api.ExportedServicesConfigEntry, name string, peers []string) bool {
-	i := slices.IndexFunc(entry.Services, func(s api.ExportedService) bool { return s.Name == name })
+func addConsumers(entry *api.ExportedServicesConfigEntry, serviceName string, peers []string) bool {
+	i := slices.IndexFunc(entry.Services, func(s api.ExportedService) bool { return s.Name == serviceName })
 	if i < 0 {
 		i = len(entry.Services)
-		entry.Services = append(entry.Services, api.ExportedService{Name: name})
+		entry.Services = append(entry.Services, api.ExportedService{Name: serviceName})
 	}
 	service, added := &entry.Services[i], false
 	for _, peer := range peers {
