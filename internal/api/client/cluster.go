@@ -11,19 +11,19 @@ type clusterIDsKey struct{}
 // datacenter's cluster ID changes in between, the query returns immediately; see api.ClusterParam. [Watch] does this
 // itself unless it starts from an index.
 func TrackCluster(ctx context.Context) context.Context {
-	return context.WithValue(ctx, clusterIDsKey{}, new(clusterIDs))
+	return context.WithValue(ctx, clusterIDsKey{}, new(clusterIDsByDatacenter))
 }
 
-// clusterIDs maps each datacenter to the ID of the cluster that returned the last index. A nil *clusterIDs tracks
+// clusterIDsByDatacenter maps each datacenter to the ID of the cluster that returned the last index. A nil *clusterIDsByDatacenter tracks
 // nothing.
-type clusterIDs struct{ ids sync.Map }
+type clusterIDsByDatacenter struct{ ids sync.Map }
 
-func clusterIDsFromContext(ctx context.Context) *clusterIDs {
-	c, _ := ctx.Value(clusterIDsKey{}).(*clusterIDs)
+func clusterIDsFromContext(ctx context.Context) *clusterIDsByDatacenter {
+	c, _ := ctx.Value(clusterIDsKey{}).(*clusterIDsByDatacenter)
 	return c
 }
 
-func (c *clusterIDs) get(datacenter string) string {
+func (c *clusterIDsByDatacenter) get(datacenter string) string {
 	if c == nil {
 		return ""
 	}
@@ -32,7 +32,7 @@ func (c *clusterIDs) get(datacenter string) string {
 	return id
 }
 
-func (c *clusterIDs) set(datacenter, id string) {
+func (c *clusterIDsByDatacenter) set(datacenter, id string) {
 	if c != nil && c.get(datacenter) != id {
 		c.ids.Store(datacenter, id)
 	}

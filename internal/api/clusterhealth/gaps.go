@@ -23,8 +23,8 @@ type Scope struct {
 // ReadGaps determines why the catalog data in scope may be incomplete or wrong. hasLeader is false if the cluster has
 // no leader. It needs neither permissions nor a leader. A failed request is itself a gap; see Gaps.Error.
 func ReadGaps(ctx context.Context, agent *client.Client, scope Scope, hasLeader bool) health.Gaps {
-	visibility, err := readVisibility(ctx, agent, scope)
-	unsynced, syncErr := readUnsynced(ctx, agent, scope)
+	visibility, err := readACLVisibility(ctx, agent, scope)
+	unsynced, syncErr := readUnsyncedRegistrations(ctx, agent, scope)
 	gaps := health.Gaps{Unsynced: unsynced, NoLeader: !hasLeader}
 	if scope.Service != "" {
 		gaps = gaps.ForService(scope.Service)
@@ -66,7 +66,7 @@ func QueryWithGaps(agent *client.Client, scope Scope, q *api.QueryOptions, read 
 	return ReadCurrentGaps(q.Context(), agent, scope), nil
 }
 
-func readVisibility(ctx context.Context, agent *client.Client, scope Scope) (v health.Visibility, err error) {
+func readACLVisibility(ctx context.Context, agent *client.Client, scope Scope) (v health.Visibility, err error) {
 	o := staleRead
 	switch {
 	case scope.Service != "":
@@ -75,14 +75,14 @@ func readVisibility(ctx context.Context, agent *client.Client, scope Scope) (v h
 		o.Query = url.Values{"node": {scope.Node}}
 	}
 	if v, err = agent.Visibility(ctx, o); isNotFound(err) {
-		return inferVisibility(ctx, agent, scope)
+		return probeACLVisibility(ctx, agent, scope)
 	}
 	return v, err
 }
 
-// inferVisibility is readVisibility for Consul agents. They flag filtered results only if the request has a token, so
+// probeACLVisibility is readACLVisibility for Consul agents. They flag filtered results only if the request has a token, so
 // it also tests the ACL rules for the names in scope. The empty name matches only a rule for all names.
-func inferVisibility(ctx context.Context, agent *client.Client, scope Scope) (v health.Visibility, err error) {
+func probeACLVisibility(ctx context.Context, agent *client.Client, scope Scope) (v health.Visibility, err error) {
 	type permission struct {
 		Resource, Segment, Access string
 		Allow                     bool `json:",omitempty"`
@@ -119,8 +119,8 @@ func inferVisibility(ctx context.Context, agent *client.Client, scope Scope) (v 
 	return v, err
 }
 
-// readUnsynced returns the registrations of the queried agent that the catalog rejects. Consul agents report none.
-func readUnsynced(ctx context.Context, agent *client.Client, scope Scope) ([]health.Unsynced, error) {
+// readUnsyncedRegistrations returns the registrations of the queried agent that the catalog rejects. Consul agents report none.
+func readUnsyncedRegistrations(ctx context.Context, agent *client.Client, scope Scope) ([]health.Unsynced, error) {
 	blocked, err := agent.BlockedRegistrations(ctx, client.Options{})
 	if err != nil && !isNotFound(err) {
 		return nil, err

@@ -49,11 +49,11 @@ const (
 	leaderPollInterval = 100 * time.Millisecond
 )
 
-// ReadServers reads and evaluates the state of the servers. members are those that the agent reports, filtered is true
-// if ACLs hide some of them, and hasLeader is false if the agent knows no leader. If the leader has just been lost,
-// ReadServers waits up to electionWait for the next one.
+// ReadServers reads and evaluates the state of the servers. members are those that the agent reports, aclFiltered is
+// true if ACLs hide some of them, and hasLeader is false if the agent knows no leader. If the leader has just been
+// lost, ReadServers waits up to electionWait for the next one.
 func ReadServers(
-	ctx context.Context, agent *client.Client, members []*api.AgentMember, filtered, hasLeader bool,
+	ctx context.Context, agent *client.Client, members []*api.AgentMember, aclFiltered, hasLeader bool,
 ) (*Servers, error) {
 	deadline := time.Now().Add(electionWait)
 	var settings struct{ MinQuorum int }
@@ -69,7 +69,7 @@ func ReadServers(
 		if _, err := agent.Get(ctx, "/v1/operator/raft/configuration", o, &raft); err != nil {
 			return nil, err
 		}
-		return newServers(health.EvaluateServers(raft.Servers, pool, settings.MinQuorum, filtered), raft.Servers), nil
+		return newServers(health.EvaluateServers(raft.Servers, pool, settings.MinQuorum, aclFiltered), raft.Servers), nil
 	}
 	s, err := readWithStaleFallback(ctx, read, hasLeader)
 	if err != nil {
@@ -80,7 +80,7 @@ func ReadServers(
 		if _, err := agent.Get(ctx, "/v1/status/leader", staleRead, &address); err != nil {
 			return s, nil // the state is known, except for the leader
 		}
-		s.setLeader(func(p *health.Server) bool { return p.Address == address })
+		s.setLeaderUnlessMissing(func(p *health.Server) bool { return p.Address == address })
 		if s.Leader == nil {
 			backoff.Sleep(ctx, leaderPollInterval)
 		}
@@ -139,13 +139,13 @@ func readWithStaleFallback(
 // newServers returns the state with the leader that the servers report.
 func newServers(evaluated *health.Servers, raft []*health.Server) *Servers {
 	s := &Servers{Servers: *evaluated, Raft: raft}
-	s.setLeader(func(p *health.Server) bool { return p.Leader })
+	s.setLeaderUnlessMissing(func(p *health.Server) bool { return p.Leader })
 	return s
 }
 
-// setLeader sets the leader to the server that satisfies match, unless that server is down: the others briefly keep
+// setLeaderUnlessMissing sets the leader to the server that satisfies match, unless that server is down: the others briefly keep
 // reporting a failed leader.
-func (s *Servers) setLeader(match func(*health.Server) bool) {
+func (s *Servers) setLeaderUnlessMissing(match func(*health.Server) bool) {
 	for _, p := range s.Raft {
 		if match(p) && !slices.Contains(s.Missing, p) {
 			s.Leader = p

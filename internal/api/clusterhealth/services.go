@@ -66,14 +66,14 @@ func ReadServices(ctx context.Context, agent *client.Client, gaps health.Gaps) (
 	}
 	s := &Services{Services: *health.EvaluateServices(slices.Values(checks), gaps.ConfirmDown(down), gaps)}
 	if s.Failing > 0 {
-		s.Failures = s.orderFailures(failures)
-		readFailureDurations(ctx, agent, s.Failures)
+		s.Failures = s.filterAndOrderFailures(failures)
+		fillFailureDurations(ctx, agent, s.Failures)
 	}
 	return s, nil
 }
 
-// orderFailures returns the relevant failures in the order documented for Services.Failures.
-func (s *Services) orderFailures(all []Failure) []Failure {
+// filterAndOrderFailures returns the relevant failures in the order documented for Services.Failures.
+func (s *Services) filterAndOrderFailures(all []Failure) []Failure {
 	var first, others []Failure
 	shown := map[string]bool{}
 	for _, f := range all {
@@ -89,8 +89,8 @@ func (s *Services) orderFailures(all []Failure) []Failure {
 	return append(first, others...)
 }
 
-// readFailureDurations sets Failure.Seconds, which remains 0 with Consul agents.
-func readFailureDurations(ctx context.Context, agent *client.Client, failures []Failure) {
+// fillFailureDurations sets Failure.Seconds, which remains 0 with Consul agents.
+func fillFailureDurations(ctx context.Context, agent *client.Client, failures []Failure) {
 	times, err := agent.CriticalChecks(ctx, staleRead)
 	if err != nil {
 		return

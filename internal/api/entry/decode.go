@@ -166,20 +166,20 @@ func (d *decoder) decodeStruct(path string, members map[string]any, dst reflect.
 		if members[key] == nil {
 			continue
 		}
-		field, ok := fields.byName[normalizeKey(key)]
+		field, ok := fields.byName[normalizeFieldName(key)]
 		switch {
 		case field == ignoredField:
 		case ok && given[field] == "":
 			given[field] = key
 		case ok:
-			unknown = append(unknown, fmt.Errorf("invalid config key %q: it is also given as %q", joinPath(path, key), given[field]))
-		case path != "" || !isComputedKey(normalizeKey(key)):
-			unknown = append(unknown, &UnknownKeyError{Path: joinPath(path, key), Known: fields.fieldNames()})
+			unknown = append(unknown, fmt.Errorf("invalid config key %q: it is also given as %q", joinFieldPath(path, key), given[field]))
+		case path != "" || !isResponseOnlyField(normalizeFieldName(key)):
+			unknown = append(unknown, &UnknownKeyError{Path: joinFieldPath(path, key), Known: fields.fieldNames()})
 		}
 	}
 	for i, f := range fields.list {
 		if given[i] != "" {
-			d.decodeValue(joinPath(path, f.Name), members[given[i]], dst.FieldByIndex(f.Index))
+			d.decodeValue(joinFieldPath(path, f.Name), members[given[i]], dst.FieldByIndex(f.Index))
 		}
 	}
 	d.unknown = append(d.unknown, unknown...)
@@ -384,8 +384,8 @@ func valueTypeName(v any) string {
 	}
 }
 
-// isComputedKey reports whether a normalized key appears in responses but is ignored in requests.
-func isComputedKey(name string) bool {
+// isResponseOnlyField reports whether a normalized key appears in responses but is ignored in requests.
+func isResponseOnlyField(name string) bool {
 	return name == "hash" || name == "createindex" || name == "modifyindex"
 }
 
@@ -403,20 +403,20 @@ func (e *UnknownKeyError) Key() string { return e.Path[strings.LastIndex(e.Path,
 // Error implements error.
 func (e *UnknownKeyError) Error() string {
 	text := fmt.Sprintf("invalid config key %q", e.Path)
-	if normalizeKey(e.Key()) == "namespace" {
+	if normalizeFieldName(e.Key()) == "namespace" {
 		text += ", namespaces are a consul enterprise feature"
 	}
 	return text
 }
 
-func joinPath(path, key string) string {
+func joinFieldPath(path, key string) string {
 	if path == "" {
 		return key
 	}
 	return path + "." + key
 }
 
-func normalizeKey(key string) string { return strings.ToLower(strings.ReplaceAll(key, "_", "")) }
+func normalizeFieldName(key string) string { return strings.ToLower(strings.ReplaceAll(key, "_", "")) }
 
 // ignoredField is the index of a field that requests may contain but cannot set.
 const ignoredField = -1
@@ -449,10 +449,10 @@ func cachedStructFields(t reflect.Type) structFields {
 			continue
 		}
 		if alias == "computed" {
-			f.byName[normalizeKey(field.Name)] = ignoredField
+			f.byName[normalizeFieldName(field.Name)] = ignoredField
 			continue
 		}
-		f.byName[normalizeKey(field.Name)] = len(f.list)
+		f.byName[normalizeFieldName(field.Name)] = len(f.list)
 		if alias != "" {
 			f.byName[alias] = len(f.list)
 		}

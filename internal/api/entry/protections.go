@@ -52,7 +52,7 @@ func CheckExtensionsEnforced(all []EnvoyExtension) error {
 // ProxyType returns the kind of the proxies that the extension is for, or "" if its arguments name none.
 func (x *EnvoyExtension) ProxyType() string {
 	for _, key := range sortedKeys(x.Arguments) {
-		if normalizeKey(key) == "proxytype" {
+		if normalizeFieldName(key) == "proxytype" {
 			kind, _ := x.Arguments[key].(string)
 			return kind
 		}
@@ -95,8 +95,8 @@ func (e *IngressGateway) UsesSDS(port int) bool {
 	return e.TLS.SDS != nil
 }
 
-// ineffectiveSettings describes the settings of an entry that are accepted, as in Consul, but have no effect.
-func ineffectiveSettings(e Entry) (list []string) {
+// ineffectiveSettingWarnings describes the settings of an entry that are accepted, as in Consul, but have no effect.
+func ineffectiveSettingWarnings(e Entry) (list []string) {
 	warn := func(format string, args ...any) { list = append(list, fmt.Sprintf(format, args...)) }
 	var extensions []EnvoyExtension
 	switch e := e.(type) {
@@ -113,7 +113,7 @@ func ineffectiveSettings(e Entry) (list []string) {
 			enabled := e.TLS.Enabled || l.TLS != nil && l.TLS.Enabled
 			if e.UsesSDS(l.Port) {
 				warn("port %d stays closed: certificates from SDS are not supported", l.Port)
-			} else if !enabled && (e.TLS.hasConstraints() || l.TLS.hasConstraints()) {
+			} else if !enabled && (e.TLS.hasMinVersionOrCiphers() || l.TLS.hasMinVersionOrCiphers()) {
 				warn("port %d does not use TLS, although it has TLS settings: set TLS.Enabled", l.Port)
 			}
 		}
@@ -139,6 +139,6 @@ func ineffectiveSettings(e Entry) (list []string) {
 	return list
 }
 
-func (t *GatewayTLS) hasConstraints() bool {
+func (t *GatewayTLS) hasMinVersionOrCiphers() bool {
 	return t != nil && (t.TLSMinVersion != "" || len(t.CipherSuites) > 0)
 }

@@ -21,7 +21,7 @@ var cipherSuites = []string{
 	"TLS_RSA_WITH_AES_256_GCM_SHA384", "TLS_RSA_WITH_AES_256_CBC_SHA",
 }
 
-func validateTLS(minVersion, maxVersion string, suites []string) error {
+func validateTLSVersionsAndCiphers(minVersion, maxVersion string, suites []string) error {
 	for _, v := range []string{minVersion, maxVersion} {
 		if v != "" && !slices.Contains(tlsVersions, v) {
 			return fmt.Errorf("no matching TLS version found for %s, please specify one of [%s]", v, strings.Join(tlsVersions, ", "))
@@ -47,12 +47,12 @@ func (e *Mesh) normalizeAndValidate() error {
 		return nil
 	}
 	if d := e.TLS.Incoming; d != nil {
-		if err := validateTLS(d.TLSMinVersion, d.TLSMaxVersion, d.CipherSuites); err != nil {
+		if err := validateTLSVersionsAndCiphers(d.TLSMinVersion, d.TLSMaxVersion, d.CipherSuites); err != nil {
 			return fmt.Errorf("error in incoming TLS configuration: %w", err)
 		}
 	}
 	if d := e.TLS.Outgoing; d != nil {
-		if err := validateTLS(d.TLSMinVersion, d.TLSMaxVersion, d.CipherSuites); err != nil {
+		if err := validateTLSVersionsAndCiphers(d.TLSMinVersion, d.TLSMaxVersion, d.CipherSuites); err != nil {
 			return fmt.Errorf("error in outgoing TLS configuration: %w", err)
 		}
 	}
@@ -108,7 +108,7 @@ func (e *IngressGateway) normalizeAndValidate() error {
 	if err := e.validateName(); err != nil {
 		return err
 	}
-	if err := validateTLS(e.TLS.TLSMinVersion, e.TLS.TLSMaxVersion, e.TLS.CipherSuites); err != nil {
+	if err := validateTLSVersionsAndCiphers(e.TLS.TLSMinVersion, e.TLS.TLSMaxVersion, e.TLS.CipherSuites); err != nil {
 		return err
 	}
 	ports := map[int]bool{}
@@ -134,7 +134,7 @@ func (l *IngressListener) normalizeAndValidate(gateway *GatewayTLS) error {
 		return fmt.Errorf("protocol must be 'tcp', 'http', 'http2', or 'grpc'. '%s' is an unsupported protocol", l.Protocol)
 	}
 	if l.TLS != nil {
-		if err := validateTLS(l.TLS.TLSMinVersion, l.TLS.TLSMaxVersion, l.TLS.CipherSuites); err != nil {
+		if err := validateTLSVersionsAndCiphers(l.TLS.TLSMinVersion, l.TLS.TLSMaxVersion, l.TLS.CipherSuites); err != nil {
 			return err
 		}
 	}

@@ -65,10 +65,10 @@ func (l *APIListener) normalizeAndValidate() error {
 			return errors.New("certificate reference must have a name")
 		}
 	}
-	return validateTLS(l.TLS.MinVersion, l.TLS.MaxVersion, l.TLS.CipherSuites)
+	return validateTLSVersionsAndCiphers(l.TLS.MinVersion, l.TLS.MaxVersion, l.TLS.CipherSuites)
 }
 
-func validateParents(parents []Reference) error {
+func normalizeAndValidateParents(parents []Reference) error {
 	seen := map[Reference]bool{}
 	for i := range parents {
 		p := &parents[i]
@@ -98,7 +98,7 @@ func (e *HTTPRoute) normalizeAndValidate() error {
 			return fmt.Errorf("host %q must be a valid DNS hostname", h)
 		}
 	}
-	if err := validateParents(e.Parents); err != nil {
+	if err := normalizeAndValidateParents(e.Parents); err != nil {
 		return err
 	}
 	for i, r := range e.Rules {
@@ -134,20 +134,20 @@ func (m *HTTPRouteMatch) normalizeAndValidate() error {
 	default:
 		return errors.New("Path, match type should be one of exact, prefix, or regex") //nolint:staticcheck // Consul's text
 	}
-	if err := validateMatches("Headers", m.Headers, "present", "exact", "prefix", "suffix", "regex"); err != nil {
+	if err := validateValueMatches("Headers", m.Headers, "present", "exact", "prefix", "suffix", "regex"); err != nil {
 		return err
 	}
-	return validateMatches("Query", m.Query, "present", "exact", "regex")
+	return validateValueMatches("Query", m.Query, "present", "exact", "regex")
 }
 
-func validateMatches(field string, matches []ValueMatch, types ...string) error {
+func validateValueMatches(field string, matches []ValueMatch, allowedTypes ...string) error {
 	for i, m := range matches {
 		if m.Name == "" {
 			return fmt.Errorf("%s[%d], missing required Name field", field, i)
 		}
-		if !slices.Contains(types, m.Match) {
-			last := len(types) - 1
-			return fmt.Errorf("%s[%d], match type should be one of %s, or %s", field, i, strings.Join(types[:last], ", "), types[last])
+		if !slices.Contains(allowedTypes, m.Match) {
+			last := len(allowedTypes) - 1
+			return fmt.Errorf("%s[%d], match type should be one of %s, or %s", field, i, strings.Join(allowedTypes[:last], ", "), allowedTypes[last])
 		}
 	}
 	return nil
@@ -160,5 +160,5 @@ func (e *TCPRoute) normalizeAndValidate() error {
 	if len(e.Services) > 1 {
 		return errors.New("tcp-route currently only supports one service")
 	}
-	return validateParents(e.Parents)
+	return normalizeAndValidateParents(e.Parents)
 }

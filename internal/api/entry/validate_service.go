@@ -42,7 +42,7 @@ func (e *ServiceDefaults) normalizeAndValidate() error {
 	if e.Destination != nil {
 		errs = append(errs, e.Destination.validate()...)
 	}
-	errs = append(errs, validateExtensions(e.EnvoyExtensions)...)
+	errs = append(errs, validateEnvoyExtensions(e.EnvoyExtensions)...)
 	return errs.err()
 }
 
@@ -59,7 +59,7 @@ func (e *ProxyDefaults) normalizeAndValidate() error {
 	if err := validateAccessLogs(&e.AccessLogs); err != nil {
 		return err
 	}
-	if errs := validateExtensions(e.EnvoyExtensions); len(errs) > 0 {
+	if errs := validateEnvoyExtensions(e.EnvoyExtensions); len(errs) > 0 {
 		return errs
 	}
 	return e.FailoverPolicy.validate()
@@ -80,16 +80,16 @@ func validateConnectionBalance(name, value string) error {
 	return nil
 }
 
-// normalizeAndValidate validates an override for a named upstream, or the defaults if named is false.
-func (u *Upstream) normalizeAndValidate(named bool) error {
+// normalizeAndValidate validates an override for a named upstream, or the defaults if isOverride is false.
+func (u *Upstream) normalizeAndValidate(isOverride bool) error {
 	u.Protocol = strings.ToLower(u.Protocol)
 	u.ConnectTimeoutMs = max(0, u.ConnectTimeoutMs)
 	switch {
-	case named && u.Name == "":
+	case isOverride && u.Name == "":
 		return errors.New("Name is required") //nolint:staticcheck // Consul's text
-	case named && u.Name == Wildcard:
+	case isOverride && u.Name == Wildcard:
 		return errors.New("Wildcard name is not supported") //nolint:staticcheck // Consul's text
-	case !named && u.Name != "":
+	case !isOverride && u.Name != "":
 		return errors.New("Name must be empty") //nolint:staticcheck // Consul's text
 	}
 	var errs errorList
@@ -135,7 +135,7 @@ var builtinExtensions = []string{
 	"builtin/property-override", "builtin/wasm",
 }
 
-func validateExtensions(all []EnvoyExtension) (errs errorList) {
+func validateEnvoyExtensions(all []EnvoyExtension) (errs errorList) {
 	for i, x := range all {
 		var extErr error
 		switch {
@@ -156,7 +156,7 @@ func validateExtensions(all []EnvoyExtension) (errs errorList) {
 func validateLuaArguments(arguments map[string]any) error {
 	text := func(name string) string {
 		for key, value := range arguments {
-			if normalizeKey(key) == name {
+			if normalizeFieldName(key) == name {
 				s, _ := value.(string)
 				return s
 			}

@@ -293,14 +293,14 @@ func (r httpMatchSpec) normalizeAndValidate() error {
 	return nil
 }
 
-func (h *HeaderMatch) validate(permission bool) error {
+func (h *HeaderMatch) validate(inIntention bool) error {
 	conditions := countTrue(h.Present, h.Exact != "", h.Prefix != "", h.Suffix != "", h.Contains != "", h.Regex != "")
 	switch {
 	case h.Name == "":
 		return errors.New("missing required Name field")
-	case !permission && (h.Contains != "" || h.IgnoreCase):
+	case !inIntention && (h.Contains != "" || h.IgnoreCase):
 		return errors.New("can use Contains and IgnoreCase only in service-intentions")
-	case conditions != 1 && permission:
+	case conditions != 1 && inIntention:
 		return errors.New("should only contain one of Present, Exact, Prefix, Suffix, Contains, or Regex")
 	case conditions != 1:
 		return errors.New("should only contain one of Present, Exact, Prefix, Suffix, or Regex")

@@ -17,7 +17,7 @@ func Warnings(e Entry) []string {
 		protocol, _ = e.Config["protocol"].(string)
 		mode = e.MeshGateway.Mode
 	}
-	list := ineffectiveSettings(e)
+	list := ineffectiveSettingWarnings(e)
 	for _, c := range []struct {
 		setting, value string
 		valid          []string

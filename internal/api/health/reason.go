@@ -39,7 +39,7 @@ func ShortReason(output string) string {
 		return reasonFromHTTPResponse(m[1], m[2])
 	}
 	if m := scriptTimeout().FindStringSubmatch(output); m != nil {
-		return "timed out after " + spaceDurationUnit(m[1])
+		return "timed out after " + insertSpaceBeforeUnit(m[1])
 	}
 	if strings.HasPrefix(output, "TTL expired") {
 		return "TTL expired"
@@ -50,7 +50,7 @@ func ShortReason(output string) string {
 	if text := reasonFromConnError(output); text != "" {
 		return text
 	}
-	return reasonFromPlainText(output)
+	return extractReasonLine(output)
 }
 
 var (
@@ -86,8 +86,8 @@ func cutAfterMarkers(text, first, second string) (after string, ok bool) {
 	return after, ok
 }
 
-// spaceDurationUnit formats "1s" as "1 s". Other texts, such as "1m30s", stay as they are.
-func spaceDurationUnit(text string) string {
+// insertSpaceBeforeUnit formats "1s" as "1 s". Other texts, such as "1m30s", stay as they are.
+func insertSpaceBeforeUnit(text string) string {
 	number := strings.TrimRight(text, "abcdefghijklmnopqrstuvwxyzµ")
 	if _, err := strconv.ParseFloat(number, 64); err != nil || number == text {
 		return text
@@ -99,10 +99,10 @@ func spaceDurationUnit(text string) string {
 // the code.
 func reasonFromHTTPResponse(status, body string) string {
 	code, text, _ := strings.Cut(status, " ")
-	message := reasonFromPlainText(body)
+	message := extractReasonLine(body)
 	number, _ := strconv.Atoi(code) // three digits
 	for _, known := range []string{code, text, http.StatusText(number), "page"} {
-		if rest, ok := cutPrefixFold(message, known); ok {
+		if rest, ok := cutWordPrefixFold(message, known); ok {
 			message = strings.TrimLeft(rest, " :-")
 		}
 	}
@@ -112,7 +112,7 @@ func reasonFromHTTPResponse(status, body string) string {
 	return strings.TrimSpace(code + " " + message)
 }
 
-func cutPrefixFold(text, prefix string) (rest string, ok bool) {
+func cutWordPrefixFold(text, prefix string) (rest string, ok bool) {
 	if len(text) < len(prefix) || !strings.EqualFold(text[:len(prefix)], prefix) {
 		return text, false
 	}
@@ -158,7 +158,7 @@ func reasonFromConnError(output string) string {
 			continue
 		}
 		if m := timeoutRegexp().FindStringSubmatch(output); m != nil && f.reason == "no answer" {
-			return f.reason + " in " + spaceDurationUnit(m[1])
+			return f.reason + " in " + insertSpaceBeforeUnit(m[1])
 		}
 		return f.reason
 	}
@@ -168,11 +168,11 @@ func reasonFromConnError(output string) string {
 	case strings.Contains(rest, "x509: "):
 		return rest[strings.Index(rest, "x509: ")+len("x509: "):]
 	}
-	return reasonFromPlainText(rest)
+	return extractReasonLine(rest)
 }
 
-// reasonFromPlainText returns the line of a text that contains the reason.
-func reasonFromPlainText(text string) string {
+// extractReasonLine returns the line of a text that contains the reason.
+func extractReasonLine(text string) string {
 	text = strings.TrimSpace(text)
 	if message := reasonFromJSON(text); message != "" {
 		text = message
@@ -212,25 +212,25 @@ func reasonFromJSON(text string) string {
 	if json.Unmarshal([]byte(text), &v) != nil {
 		return ""
 	}
-	return findMessage(v)
+	return findMessageInJSON(v)
 }
 
-func findMessage(v any) (message string) {
+func findMessageInJSON(v any) (message string) {
 	switch v := v.(type) {
 	case string:
 		return v
 	case []any:
 		for _, member := range v {
-			message = longerString(message, findMessage(member))
+			message = longerString(message, findMessageInJSON(member))
 		}
 	case map[string]any:
 		for _, key := range messageKeys {
-			if message = findMessage(v[key]); message != "" {
+			if message = findMessageInJSON(v[key]); message != "" {
 				return message
 			}
 		}
 		for _, key := range slices.Sorted(maps.Keys(v)) {
-			message = longerString(message, findMessage(v[key]))
+			message = longerString(message, findMessageInJSON(v[key]))
 		}
 	}
 	return message

@@ -123,8 +123,8 @@ func (m *Mirror) Sync(ctx context.Context) error {
 	return err
 }
 
-// checkDrift looks for replicated keys that another client has changed. The next full sync corrects them.
-func (m *Mirror) checkDrift(ctx context.Context) {
+// warnIfTargetDrifted looks for replicated keys that another client has changed. The next full sync corrects them.
+func (m *Mirror) warnIfTargetDrifted(ctx context.Context) {
 	before := m.replicator.drifted
 	if err := m.replicator.detectDrift(ctx); err != nil {
 		m.log.Debug("could not read the copies of another datacenter's keys; will retry", logging.KeyError, err)
@@ -145,7 +145,7 @@ func (m *Mirror) Run(ctx context.Context) {
 		m.replicator.awaitTargetRestore(ctx)
 		stop()
 		running.Wait()
-		m.replicator.reset()
+		m.replicator.forceFullSync()
 	}
 }
 
@@ -174,10 +174,10 @@ func (m *Mirror) syncLoop(ctx context.Context) {
 		retry.Reset()
 		if time.Since(compared) > fullSyncInterval {
 			compared = time.Now()
-			m.replicator.reset()
+			m.replicator.forceFullSync()
 		} else if time.Since(checked) > driftCheckInterval {
 			checked = time.Now()
-			m.checkDrift(ctx)
+			m.warnIfTargetDrifted(ctx)
 		}
 		backoff.Sleep(ctx, coalesceDelay)
 	}

@@ -79,18 +79,18 @@ type replicator struct {
 	written, deleted int
 }
 
-// readPages calls onPage with each page of the keys below prefix that o selects: pairs, or names if o has "keys". It
+// forEachKVPage calls onPage with each page of the keys below prefix that o selects: pairs, or names if o has "keys". It
 // fails if the token is not allowed to read all of them, because missing keys would be deleted.
-func readPages[T kvPair | string](ctx context.Context, c *replicator, datacenter, prefix string, o client.Options, onPage func(page []T, first bool, total int, index uint64) error) error {
+func forEachKVPage[T kvPair | string](ctx context.Context, c *replicator, datacenter, prefix string, o client.Options, onPage func(page []T, first bool, total int, index uint64) error) error {
 	o.Datacenter, o.Token = datacenter, c.Token
 	for first := true; ; first = false {
 		var page []T
-		resp, err := c.getKeys(ctx, prefix, o, &page)
+		resp, err := c.getKVPrefix(ctx, prefix, o, &page)
 		if err != nil {
 			return err
 		}
 		if datacenter != "" {
-			if err := c.checkSourceEpoch(epochFromResponse(&resp)); err != nil {
+			if err := c.updateSourceEpoch(epochFromResponse(&resp)); err != nil {
 				return err
 			}
 		} else if c.target.Load() == nil {
@@ -116,8 +116,8 @@ func readPages[T kvPair | string](ctx context.Context, c *replicator, datacenter
 	}
 }
 
-// checkSourceEpoch records the epoch of a source response. It fails with errRestored if the epoch has changed.
-func (c *replicator) checkSourceEpoch(current epoch) error {
+// updateSourceEpoch records the epoch of a source response. It fails with errRestored if the epoch has changed.
+func (c *replicator) updateSourceEpoch(current epoch) error {
 	last := c.source
 	c.source = &current
 	// During an upgrade, only some servers report their cluster.
@@ -136,7 +136,7 @@ func (c *replicator) awaitTargetRestore(ctx context.Context) {
 	// A restore wakes every blocking query. A query for a single key, which usually does not exist, rarely wakes
 	// otherwise.
 	fetch := func(ctx context.Context, index uint64) (epoch, uint64, error) {
-		resp, err := c.getKeys(ctx, c.Target, client.Options{Token: c.Token, Index: index, Wait: waitTime}, nil)
+		resp, err := c.getKVPrefix(ctx, c.Target, client.Options{Token: c.Token, Index: index, Wait: waitTime}, nil)
 		return epochFromResponse(&resp), resp.Index, err
 	}
 	for now, err := range client.Watch(ctx, 0, backoff.New(minBackoff, maxBackoff), fetch) {
@@ -146,7 +146,7 @@ func (c *replicator) awaitTargetRestore(ctx context.Context) {
 	}
 }
 
-func (c *replicator) getKeys(ctx context.Context, prefix string, o client.Options, into any) (client.Response, error) {
+func (c *replicator) getKVPrefix(ctx context.Context, prefix string, o client.Options, into any) (client.Response, error) {
 	ctx, cancel := context.WithTimeoutCause(ctx, waitTime+responseTimeout, failure.New(failure.Timeout, "the datacenter did not answer in time"))
 	defer cancel()
 	path := (&url.URL{Path: "/v1/kv/" + prefix}).EscapedPath()
@@ -164,20 +164,20 @@ func (c *replicator) getKeys(ctx context.Context, prefix string, o client.Option
 
 // sync waits for the source to change and replicates the changes. The first time, or after reset, it compares all keys.
 func (c *replicator) sync(ctx context.Context) error {
-	err := c.syncEpoch(ctx)
+	err := c.syncWithinEpoch(ctx)
 	for errors.Is(err, errRestored) {
 		c.index = 0
 		c.onSourceChange()
-		err = c.syncEpoch(ctx)
+		err = c.syncWithinEpoch(ctx)
 	}
 	c.failed = err != nil
 	return err
 }
 
-// syncEpoch is like sync, but fails with errRestored if the source's state is replaced.
-func (c *replicator) syncEpoch(ctx context.Context) error {
+// syncWithinEpoch is like sync, but fails with errRestored if the source's state is replaced.
+func (c *replicator) syncWithinEpoch(ctx context.Context) error {
 	if c.replicaHashes == nil {
-		if err := c.readTarget(ctx); err != nil {
+		if err := c.loadReplicaHashes(ctx); err != nil {
 			return fmt.Errorf("read the copies: %w", err)
 		}
 		c.index = 0
@@ -189,7 +189,7 @@ func (c *replicator) syncEpoch(ctx context.Context) error {
 	var index uint64
 	var total int
 	var rejected rejections
-	err := readPages(ctx, c, c.Datacenter, c.Prefix, o, func(page []kvPair, first bool, all int, at uint64) error {
+	err := forEachKVPage(ctx, c, c.Datacenter, c.Prefix, o, func(page []kvPair, first bool, all int, at uint64) error {
 		if first {
 			index, total = at, all
 			if at < c.index { // a source of an older version
@@ -206,7 +206,7 @@ func (c *replicator) syncEpoch(ctx context.Context) error {
 		return err
 	}
 	if len(c.replicaHashes) != total {
-		if err := c.deleteOrphans(ctx, &rejected); err != nil {
+		if err := c.deleteKeysNotInSource(ctx, &rejected); err != nil {
 			return err
 		}
 	}
@@ -220,22 +220,22 @@ func (c *replicator) syncEpoch(ctx context.Context) error {
 // errRestored aborts a read if the source's state was replaced, so that all keys must be compared.
 var errRestored = errors.New("restored")
 
-// reset makes the next sync compare all keys.
-func (c *replicator) reset() {
+// forceFullSync makes the next sync compare all keys.
+func (c *replicator) forceFullSync() {
 	c.replicaHashes = nil
 	c.target.Store(nil)
 }
 
-func (c *replicator) readTarget(ctx context.Context) error {
+func (c *replicator) loadReplicaHashes(ctx context.Context) error {
 	hashes := map[string]uint64{}
 	var seen uint64
 	o := client.Options{Query: url.Values{"recurse": {""}, "since": {"0"}}}
-	err := readPages(ctx, c, "", c.Target, o, func(page []kvPair, first bool, _ int, at uint64) error {
+	err := forEachKVPage(ctx, c, "", c.Target, o, func(page []kvPair, first bool, _ int, at uint64) error {
 		if first {
 			seen = at
 		}
 		for i := range page {
-			hashes[strings.TrimPrefix(page[i].Key, c.Target)] = c.hashPair(&page[i])
+			hashes[strings.TrimPrefix(page[i].Key, c.Target)] = c.hashFlagsAndValue(&page[i])
 		}
 		return nil
 	})
@@ -253,14 +253,14 @@ func (c *replicator) detectDrift(ctx context.Context) error {
 	}
 	seen, drifted := c.targetIndex, false
 	o := client.Options{Query: url.Values{"recurse": {""}, "since": {strconv.FormatUint(c.targetIndex, 10)}}}
-	err := readPages(ctx, c, "", c.Target, o, func(page []kvPair, first bool, total int, at uint64) error {
+	err := forEachKVPage(ctx, c, "", c.Target, o, func(page []kvPair, first bool, total int, at uint64) error {
 		if first {
 			seen = at
 			drifted = total != len(c.replicaHashes)
 		}
 		for i := range page {
 			hash, ok := c.replicaHashes[strings.TrimPrefix(page[i].Key, c.Target)]
-			drifted = drifted || !ok || hash != c.hashPair(&page[i])
+			drifted = drifted || !ok || hash != c.hashFlagsAndValue(&page[i])
 		}
 		return nil
 	})
@@ -270,7 +270,7 @@ func (c *replicator) detectDrift(ctx context.Context) error {
 	return err
 }
 
-func (c *replicator) hashPair(e *kvPair) uint64 {
+func (c *replicator) hashFlagsAndValue(e *kvPair) uint64 {
 	var h maphash.Hash
 	h.SetSeed(c.seed)
 	maphash.WriteComparable(&h, e.Flags)
@@ -278,11 +278,11 @@ func (c *replicator) hashPair(e *kvPair) uint64 {
 	return h.Sum64()
 }
 
-// deleteOrphans deletes the target keys that the source does not have.
-func (c *replicator) deleteOrphans(ctx context.Context, rejected *rejections) error {
+// deleteKeysNotInSource deletes the target keys that the source does not have.
+func (c *replicator) deleteKeysNotInSource(ctx context.Context, rejected *rejections) error {
 	exists := map[string]bool{}
 	o := client.Options{Query: url.Values{"keys": {""}, "since": {"0"}}}
-	err := readPages(ctx, c, c.Datacenter, c.Prefix, o, func(names []string, _ bool, _ int, _ uint64) error {
+	err := forEachKVPage(ctx, c, c.Datacenter, c.Prefix, o, func(names []string, _ bool, _ int, _ uint64) error {
 		for _, name := range names {
 			exists[strings.TrimPrefix(name, c.Prefix)] = true
 		}
@@ -302,7 +302,7 @@ func (c *replicator) deleteOrphans(ctx context.Context, rejected *rejections) er
 	}
 	var b batch
 	for _, name := range orphans {
-		if err := c.addToBatch(ctx, &b, txnOp{Verb: "delete", Key: c.Target + name, name: name}, rejected); err != nil {
+		if err := c.addToBatchOrFlush(ctx, &b, txnOp{Verb: "delete", Key: c.Target + name, name: name}, rejected); err != nil {
 			return err
 		}
 	}
@@ -314,11 +314,11 @@ func (c *replicator) writeChangedKeys(ctx context.Context, page []kvPair, reject
 	var b batch
 	for i := range page {
 		e := &page[i]
-		name, hash := strings.TrimPrefix(e.Key, c.Prefix), c.hashPair(e)
+		name, hash := strings.TrimPrefix(e.Key, c.Prefix), c.hashFlagsAndValue(e)
 		if old, ok := c.replicaHashes[name]; ok && old == hash {
 			continue
 		}
-		if err := c.addToBatch(ctx, &b, txnOp{Verb: "set", Key: c.Target + name, Value: e.Value, Flags: e.Flags, name: name, hash: hash}, rejected); err != nil {
+		if err := c.addToBatchOrFlush(ctx, &b, txnOp{Verb: "set", Key: c.Target + name, Value: e.Value, Flags: e.Flags, name: name, hash: hash}, rejected); err != nil {
 			return err
 		}
 	}
@@ -343,8 +343,8 @@ type batch struct {
 	bytes      int
 }
 
-// addToBatch adds an operation to the batch, sending the batch first if it is full.
-func (c *replicator) addToBatch(ctx context.Context, b *batch, o txnOp, rejected *rejections) error {
+// addToBatchOrFlush adds an operation to the batch, sending the batch first if it is full.
+func (c *replicator) addToBatchOrFlush(ctx context.Context, b *batch, o txnOp, rejected *rejections) error {
 	if len(b.operations) == maxBatchKeys || len(b.operations) > 0 && b.bytes+o.size() > maxBatchBytes {
 		if err := c.applyBatch(ctx, b.operations, rejected); err != nil {
 			return err
@@ -377,7 +377,7 @@ func (c *replicator) applyBatch(ctx context.Context, operations []txnOp, rejecte
 	c.onSourceChange()
 	switch err := c.sendOps(ctx, operations); {
 	case err == nil:
-	case !isRejection(err):
+	case !isKeySpecificError(err):
 		return err
 	case len(operations) > 1:
 		for i := range operations {
@@ -404,8 +404,8 @@ func (c *replicator) applyBatch(ctx context.Context, operations []txnOp, rejecte
 	return nil
 }
 
-// isRejection reports whether err is specific to the keys sent, so that others may succeed.
-func isRejection(err error) bool {
+// isKeySpecificError reports whether err is specific to the keys sent, so that others may succeed.
+func isKeySpecificError(err error) bool {
 	switch failure.KindOf(err) {
 	case failure.BadRequest, failure.Invalid, failure.PermissionDenied, failure.Conflict, failure.TooLarge:
 		return true

@@ -189,9 +189,9 @@ func readMetadataFile(r io.Reader) ([]byte, error) {
 }
 
 // verifyChecksums compares the hashes of the members with those in SHA256SUMS.
-func verifyChecksums(found map[string]*countingHash, sums []byte) error {
+func verifyChecksums(memberHashes map[string]*countingHash, sumsFile []byte) error {
 	listed := map[string]string{}
-	for line := range strings.Lines(string(sums)) {
+	for line := range strings.Lines(string(sumsFile)) {
 		sum, name, ok := strings.Cut(strings.TrimSpace(line), " ")
 		if ok {
 			listed[strings.TrimLeft(name, " *")] = sum
@@ -199,9 +199,9 @@ func verifyChecksums(found map[string]*countingHash, sums []byte) error {
 	}
 	for _, name := range []string{metaName, stateName} {
 		switch {
-		case found[name] == nil || listed[name] == "":
+		case memberHashes[name] == nil || listed[name] == "":
 			return fmt.Errorf("file missing for %q", name)
-		case !strings.EqualFold(listed[name], hex.EncodeToString(found[name].Sum(nil))):
+		case !strings.EqualFold(listed[name], hex.EncodeToString(memberHashes[name].Sum(nil))):
 			return fmt.Errorf("hash check failed for %q", name)
 		}
 	}

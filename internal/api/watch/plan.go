@@ -91,10 +91,10 @@ func (p *Plan) buildRequest() (path string, o client.Options) {
 	o = client.Options{Token: p.Token, Datacenter: p.Datacenter, Stale: p.Stale, Query: q}
 	switch p.Type {
 	case "key":
-		return "/v1/kv/" + escapeKey(p.Key), o
+		return "/v1/kv/" + escapeKVPath(p.Key), o
 	case "keyprefix":
 		q.Set("recurse", "")
-		return "/v1/kv/" + escapeKey(p.Prefix), o
+		return "/v1/kv/" + escapeKVPath(p.Prefix), o
 	case "services", "nodes":
 		return "/v1/catalog/" + p.Type, o
 	case "service":
@@ -128,8 +128,8 @@ func (p *Plan) buildRequest() (path string, o client.Options) {
 	}
 }
 
-// escapeKey escapes a key for a URL, but keeps its slashes.
-func escapeKey(key string) string { return strings.ReplaceAll(url.PathEscape(key), "%2F", "/") }
+// escapeKVPath escapes a key for a URL, but keeps its slashes.
+func escapeKVPath(key string) string { return strings.ReplaceAll(url.PathEscape(key), "%2F", "/") }
 
 // blocksOnHash reports whether requests of this type wait for a new hash instead of a higher index.
 func (p *Plan) blocksOnHash() bool { return p.Type == "agent_service" }

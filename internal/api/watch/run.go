@@ -37,15 +37,15 @@ const (
 // quadraticBackoff counts the failures in a row. It implements client.Backoff.
 type quadraticBackoff int
 
-// nextDelay returns the delay before the next request if the current one fails.
-func (p *quadraticBackoff) nextDelay() time.Duration {
+// peekNextDelay returns the delay before the next request if the current one fails.
+func (p *quadraticBackoff) peekNextDelay() time.Duration {
 	n := time.Duration(*p) + 1
 	return min(backoffStep*n*n, maxBackoff)
 }
 
 // Next implements client.Backoff.
 func (p *quadraticBackoff) Next() time.Duration {
-	d := p.nextDelay()
+	d := p.peekNextDelay()
 	*p++
 	return d
 }
@@ -87,7 +87,7 @@ func (p *Plan) Run(ctx context.Context, t client.Transport, onChange func(contex
 	}
 	for c, err := range client.Watch(ctx, 0, &failures, fetch) {
 		if err != nil {
-			if err := onError(err, failures.nextDelay()); err != nil {
+			if err := onError(err, failures.peekNextDelay()); err != nil {
 				return err
 			}
 			continue
@@ -150,16 +150,16 @@ func eventsAfter(c Change, position string) ([]byte, error) {
 		if err := json.Unmarshal(raw, &e); err != nil {
 			return nil, fmt.Errorf("read the answer: %w", err)
 		}
-		if eventIndex(e.ID) == position {
+		if indexFromEventID(e.ID) == position {
 			return json.Marshal(all[i+1:])
 		}
 	}
 	return c.Body, nil
 }
 
-// eventIndex returns the X-Consul-Index of a list whose last event has this ID, a UUID: the XOR of its two halves.
+// indexFromEventID returns the X-Consul-Index of a list whose last event has this ID, a UUID: the XOR of its two halves.
 // Source: the public Go client.
-func eventIndex(id string) string {
+func indexFromEventID(id string) string {
 	b, err := hex.DecodeString(strings.ReplaceAll(id, "-", ""))
 	if err != nil || len(b) != 16 {
 		return ""
