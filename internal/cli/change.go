@@ -66,7 +66,7 @@ const (
 // Change adds the flags --dry-run, --yes and --format to cmd. It must be called after cmd.RunE is
 // set. conn is the command's connection to the agent.
 func (f *Factory) Change(cmd *cobra.Command, conn *Conn) *Change {
-	c := f.newChange(cmd, changesCluster)
+	c := f.registerChangeFlags(cmd, changesCluster)
 	c.conn = conn
 	cmd.Flags().StringVar(&c.yes, yesFlag, "", "do not ask for confirmation; in a protected context, --yes=`CONTEXT`")
 	cmd.Flags().Lookup(yesFlag).NoOptDefVal = "true"
@@ -75,9 +75,11 @@ func (f *Factory) Change(cmd *cobra.Command, conn *Conn) *Change {
 
 // FileChange is like Change for a command that modifies only local files. It adds no --yes flag, because such a command
 // never prompts.
-func (f *Factory) FileChange(cmd *cobra.Command) *Change { return f.newChange(cmd, changesFiles) }
+func (f *Factory) FileChange(cmd *cobra.Command) *Change {
+	return f.registerChangeFlags(cmd, changesFiles)
+}
 
-func (f *Factory) newChange(cmd *cobra.Command, scope string) *Change {
+func (f *Factory) registerChangeFlags(cmd *cobra.Command, scope string) *Change {
 	c := &Change{f: f, out: f.Output(cmd)}
 	cmd.Flags().BoolVar(&c.dryRun, dryRunFlag, false, "show what would be done, and change nothing")
 	if cmd.Annotations == nil {
@@ -148,12 +150,12 @@ func (c *Change) Begin(format string, args ...any) (bool, error) {
 	}
 	if c.dryRun {
 		return false, c.sink.Add(changeRecord{Action: c.action, DryRun: true,
-			Message: fmt.Sprintf("Dry run, nothing was changed. Would %s%s", description, c.targetSuffix())})
+			Message: fmt.Sprintf("Dry run, nothing was changed. Would %s%s", description, c.describeTargetCluster())})
 	}
 	if c.conn == nil {
 		return true, nil
 	}
-	return c.confirmIfRequired(description)
+	return c.promptIfRequired(description)
 }
 
 // DryRun reports whether --dry-run was given.
@@ -175,7 +177,7 @@ func (c *Change) Record(object, format string, args ...any) error {
 	return c.sink.Flush() // the next change may be slow or fail
 }
 
-func (c *Change) targetSuffix() string {
+func (c *Change) describeTargetCluster() string {
 	if c.conn == nil {
 		return ""
 	}
@@ -185,7 +187,7 @@ func (c *Change) targetSuffix() string {
 	return fmt.Sprintf(", at %s", c.conn.Address())
 }
 
-func (c *Change) confirmIfRequired(description string) (bool, error) {
+func (c *Change) promptIfRequired(description string) (bool, error) {
 	context, name := c.conn.Context()
 	switch {
 	case context != nil && context.Protected:
@@ -198,7 +200,7 @@ func (c *Change) confirmIfRequired(description string) (bool, error) {
 		if !c.f.CanPrompt() {
 			return false, Failf("Context %s is protected. To %s, give --yes=%s. Nothing was changed.", name, description, name)
 		}
-		input, err := c.f.promptLine(fmt.Sprintf("About to %s%s.\nThe context is protected: type its name to continue: ", description, c.targetSuffix()))
+		input, err := c.f.promptLine(fmt.Sprintf("About to %s%s.\nThe context is protected: type its name to continue: ", description, c.describeTargetCluster()))
 		if err == nil && input != name {
 			err = Failf("The name does not match the context. Nothing was changed.")
 		}
@@ -207,9 +209,9 @@ func (c *Change) confirmIfRequired(description string) (bool, error) {
 		return false, Failf("--yes=%s does not match a protected context in use. Nothing was changed.", c.yes)
 	case c.needsConfirm && c.yes == "":
 		if !c.f.CanPrompt() {
-			return false, Failf("To %s%s, give --yes. Nothing was changed.", description, c.targetSuffix())
+			return false, Failf("To %s%s, give --yes. Nothing was changed.", description, c.describeTargetCluster())
 		}
-		ok, err := c.f.Confirm(fmt.Sprintf("About to %s%s.\nContinue?", description, c.targetSuffix()))
+		ok, err := c.f.Confirm(fmt.Sprintf("About to %s%s.\nContinue?", description, c.describeTargetCluster()))
 		if err == nil && !ok {
 			err = Failf("Nothing was changed.")
 		}

@@ -18,19 +18,19 @@ const groupHTTP = "HTTP API Options"
 const groupKey = "ctl.group"
 
 // Connect adds the connection flags to cmd, for commands that query the agent itself.
-func (f *Factory) Connect(cmd *cobra.Command) *Conn { return f.newConn(cmd, false) }
+func (f *Factory) Connect(cmd *cobra.Command) *Conn { return f.registerConnFlags(cmd, false) }
 
 // ConnectServer adds the connection flags to cmd, for commands that query the servers through the
 // agent: those of Connect, and --datacenter and --stale.
-func (f *Factory) ConnectServer(cmd *cobra.Command) *Conn { return f.newConn(cmd, true) }
+func (f *Factory) ConnectServer(cmd *cobra.Command) *Conn { return f.registerConnFlags(cmd, true) }
 
-func (f *Factory) newConn(cmd *cobra.Command, server bool) *Conn {
+func (f *Factory) registerConnFlags(cmd *cobra.Command, withServerFlags bool) *Conn {
 	flags := cmd.Flags()
 	if f.sharedConnFlags == nil {
 		f.sharedConnFlags = connectionFlags(false)
 	}
 	flags.AddFlagSet(f.sharedConnFlags)
-	if server {
+	if withServerFlags {
 		flags.AddFlagSet(connectionFlags(true))
 	}
 	flags.String(agentconn.ContextFlag, "", "`NAME` of the context to use; see \"ctl context\"")
@@ -38,17 +38,17 @@ func (f *Factory) newConn(cmd *cobra.Command, server bool) *Conn {
 	// Names are fixed; this fails only for a flag that does not exist.
 	_ = cmd.RegisterFlagCompletionFunc(agentconn.ContextFlag, f.CompleteContexts(-1))
 	c := agentconn.New(f.connEnvironment(), flags)
-	if server {
+	if withServerFlags {
 		c.CompleteFlag(cmd, "datacenter", agentconn.DatacenterNames)
 	}
 	return c
 }
 
 // connectionFlags returns the flags added by agentconn.AddFlags, annotated with their help group.
-func connectionFlags(servers bool) *pflag.FlagSet {
+func connectionFlags(serverQueryFlags bool) *pflag.FlagSet {
 	flags := pflag.NewFlagSet("", pflag.ContinueOnError)
 	flags.SortFlags = false // help lists them in Settings order
-	agentconn.AddFlags(flags, servers)
+	agentconn.AddFlags(flags, serverQueryFlags)
 	flags.VisitAll(func(flag *pflag.Flag) { flag.Annotations = map[string][]string{groupKey: {groupHTTP}} })
 	return flags
 }

@@ -17,8 +17,8 @@ resource
 troubleshoot
 `
 
-// isConsulCommand reports whether Consul has a command of this name below parent.
-func isConsulCommand(parent *cobra.Command, name string) bool {
+// isUnimplementedConsulCommand reports whether Consul has a command of this name below parent.
+func isUnimplementedConsulCommand(parent *cobra.Command, name string) bool {
 	_, path, _ := strings.Cut(parent.CommandPath(), " ")
 	path = strings.TrimSpace(path + " " + name)
 	for known := range strings.Lines(unimplementedConsulCommands) {
@@ -32,7 +32,7 @@ func isConsulCommand(parent *cobra.Command, name string) bool {
 // unknownCommandHint returns the suffix of an unknown-command error: similar names under parent or, for a Consul
 // command, a note that it is not implemented. The latter has no suggestions, because the user did not mistype.
 func unknownCommandHint(parent *cobra.Command, name string) string {
-	if isConsulCommand(parent, name) {
+	if isUnimplementedConsulCommand(parent, name) {
 		return "; it is a command of Consul that this version of " + parent.Root().Name() + " does not implement yet. Nothing was done"
 	}
 	return suggestCommand(parent, name)

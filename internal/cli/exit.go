@@ -155,8 +155,8 @@ const (
 	exitCodesEnv  = "CTL_EXIT_CODES"
 )
 
-// useDetailedExitCodes reports whether exit codes 10 to 16 may be used.
-func (f *Factory) useDetailedExitCodes(cmd *cobra.Command) bool {
+// detailedExitCodesEnabled reports whether exit codes 10 to 16 may be used.
+func (f *Factory) detailedExitCodesEnabled(cmd *cobra.Command) bool {
 	if cmd != nil && cmd.Annotations[detailedKey] != "" {
 		return true
 	}

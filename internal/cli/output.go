@@ -79,7 +79,7 @@ func (o *Output) Set(s string) error {
 	name, argument, given := strings.Cut(s, "=")
 	switch f := outputFormat(name); f {
 	case formatTemplate, formatTemplateFile:
-		return o.setTemplate(f, argument, s)
+		return o.parseTemplateFlag(f, argument, s)
 	case formatPretty, formatTable, formatWide, formatJSON, formatYAML, formatJSONL, formatName:
 		if !given {
 			o.format, o.text = f, s
@@ -90,7 +90,7 @@ func (o *Output) Set(s string) error {
 	return fmt.Errorf("must be one of: %s%s", strings.Join(formatNames(), ", "), suggest.Hint(name, formatNames()))
 }
 
-func (o *Output) setTemplate(f outputFormat, argument, text string) error {
+func (o *Output) parseTemplateFlag(f outputFormat, argument, rawFlagValue string) error {
 	if argument == "" {
 		return fmt.Errorf("requires a template: -o %s=TEMPLATE", f)
 	}
@@ -106,7 +106,7 @@ func (o *Output) setTemplate(f outputFormat, argument, text string) error {
 	if err != nil {
 		return fmt.Errorf("parse template: %w", err)
 	}
-	o.format, o.text, o.template = formatTemplate, text, t
+	o.format, o.text, o.template = formatTemplate, rawFlagValue, t
 	return o.checkJQConflict()
 }
 
@@ -127,9 +127,9 @@ func (o *Output) effectiveFormat() outputFormat {
 	return o.format
 }
 
-// writeFiltered applies the expression of --jq to v and writes the results, indented if -o json was
+// writeThroughJQ applies the expression of --jq to v and writes the results, indented if -o json was
 // given.
-func (o *Output) writeFiltered(w io.Writer, v any, indent string) error {
+func (o *Output) writeThroughJQ(w io.Writer, v any, indent string) error {
 	if o.format != formatJSON {
 		indent = ""
 	}

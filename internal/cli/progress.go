@@ -96,7 +96,7 @@ func (p *Progress) Start(w Work) *Bar {
 		return b
 	}
 	b.line = streams.OpenStatusLine()
-	b.drawing.Go(func() { b.run(interval) })
+	b.drawing.Go(func() { b.redrawLoop(interval) })
 	return b
 }
 
@@ -123,7 +123,7 @@ func (b *Bar) Stop() {
 	b.line = nil
 }
 
-func (b *Bar) run(interval time.Duration) {
+func (b *Bar) redrawLoop(interval time.Duration) {
 	tick := time.NewTicker(interval)
 	defer tick.Stop()
 	for {
@@ -136,7 +136,7 @@ func (b *Bar) run(interval time.Duration) {
 		case b.asJSON:
 			b.line.Print(b.formatJSON(false))
 		case time.Since(b.start) >= barDelay:
-			s := b.currentState()
+			s := b.sampleProgress()
 			b.line.Draw(s.formatLine(b.work, b.line.Width()))
 		}
 	}
@@ -151,17 +151,17 @@ type progressState struct {
 	hasEstimate        bool
 }
 
-func (b *Bar) currentState() progressState {
+func (b *Bar) sampleProgress() progressState {
 	now := progressSample{time.Now(), b.items.Load(), b.bytes.Load()}
 	b.samples = append(b.samples, now)
 	for len(b.samples) > 2 && now.at.Sub(b.samples[1].at) >= rateWindow {
 		b.samples = b.samples[1:]
 	}
-	return b.stateBetween(b.samples[0], now)
+	return b.measureProgress(b.samples[0], now)
 }
 
-// stateBetween returns the state at now, with rates measured since prev.
-func (b *Bar) stateBetween(prev, now progressSample) progressState {
+// measureProgress returns the state at now, with rates measured since prev.
+func (b *Bar) measureProgress(prev, now progressSample) progressState {
 	s := progressState{items: now.items, bytes: now.bytes, percent: -1, elapsed: now.at.Sub(b.start)}
 	if seconds := now.at.Sub(prev.at).Seconds(); seconds > 0 {
 		s.itemRate = float64(now.items-prev.items) / seconds
@@ -243,17 +243,17 @@ type progressReport struct {
 
 // formatJSON returns the state as a line of JSON. The last one has the average rates of the whole
 // operation.
-func (b *Bar) formatJSON(last bool) string {
-	s := b.currentState()
-	if last {
-		s = b.stateBetween(progressSample{at: b.start}, b.samples[len(b.samples)-1])
+func (b *Bar) formatJSON(isFinal bool) string {
+	s := b.sampleProgress()
+	if isFinal {
+		s = b.measureProgress(progressSample{at: b.start}, b.samples[len(b.samples)-1])
 	}
 	r := progressReport{What: b.work.What, Unit: b.work.Unit, Items: s.items, TotalItems: b.work.Items, Bytes: s.bytes, TotalBytes: b.work.Bytes,
-		ItemsPerSecond: s.itemRate, BytesPerSecond: s.byteRate, ElapsedSeconds: s.elapsed.Seconds(), Ended: last}
+		ItemsPerSecond: s.itemRate, BytesPerSecond: s.byteRate, ElapsedSeconds: s.elapsed.Seconds(), Ended: isFinal}
 	if s.percent >= 0 {
 		r.Percent = &s.percent
 	}
-	if left := s.remaining.Seconds(); s.hasEstimate && !last {
+	if left := s.remaining.Seconds(); s.hasEstimate && !isFinal {
 		r.SecondsLeft = &left
 	}
 	data, err := json.Marshal(struct{ Progress progressReport }{r})

@@ -53,7 +53,7 @@ func (r errorReport) print(s *iostreams.Streams) {
 // instead.
 func (f *Factory) ReportError(cmd *cobra.Command, err error) {
 	r := f.newErrorReport(err)
-	if wantsJSON(cmd) {
+	if wantsJSONErrors(cmd) {
 		// If standard error fails, there is no other place to report it.
 		_ = WriteJSON(f.Streams.Err, r)
 		return
@@ -70,7 +70,7 @@ func (f *Factory) reportAndExitCode(cmd *cobra.Command, err error) int {
 	if err != nil && !(isExitError && e.err == nil) {
 		f.ReportError(cmd, err)
 	}
-	if isExitError && e.help != nil && !wantsJSON(cmd) {
+	if isExitError && e.help != nil && !wantsJSONErrors(cmd) {
 		fmt.Fprintln(f.Streams.Err)
 		if e.help.HasSubCommands() {
 			writeHelp(f.Streams.Err, e.help)
@@ -78,7 +78,7 @@ func (f *Factory) reportAndExitCode(cmd *cobra.Command, err error) int {
 			fmt.Fprintf(f.Streams.Err, "Usage: %s\nRun `%s -h` for examples and options.\n", UsageLine(e.help), e.help.CommandPath())
 		}
 	}
-	if isExitError && e.group != nil && !wantsJSON(cmd) {
+	if isExitError && e.group != nil && !wantsJSONErrors(cmd) {
 		fmt.Fprintf(f.Streams.Err, "\nRun `%s -h` to list the commands.\n", e.group.CommandPath())
 	}
 	if f.conn.Incomplete() {
@@ -91,7 +91,7 @@ func (f *Factory) reportAndExitCode(cmd *cobra.Command, err error) int {
 		}
 	}
 	code := ExitCode(err)
-	if code == ExitError && f.useDetailedExitCodes(cmd) && !isExitError {
+	if code == ExitError && f.detailedExitCodesEnabled(cmd) && !isExitError {
 		code = f.conn.DescribeFailure(err).Kind.ExitCode()
 	}
 	if code == ExitError && cmd != nil && cmd.Annotations[comparisonKey] != "" && !errors.Is(err, ErrReported) {
@@ -102,7 +102,7 @@ func (f *Factory) reportAndExitCode(cmd *cobra.Command, err error) int {
 
 const exitComparisonFailed = 2
 
-func wantsJSON(cmd *cobra.Command) bool {
+func wantsJSONErrors(cmd *cobra.Command) bool {
 	if cmd == nil {
 		return false
 	}

@@ -113,7 +113,7 @@ func (f *Factory) newHelpCommand(root *cobra.Command) *cobra.Command {
 					return f.writePaged(t.Write)
 				}
 				if cmd = argv.FindSubcommand(parent, name); cmd == nil {
-					return unknownCommandError(parent, ExitUnknownCommand, "unknown command or topic %q%s", name, suggestHelp(parent, name))
+					return unknownCommandError(parent, ExitUnknownCommand, "unknown command or topic %q%s", name, suggestCommandOrTopic(parent, name))
 				}
 			}
 			return f.writePaged(func(w io.Writer) { writeHelp(w, cmd) })

@@ -39,15 +39,15 @@ func (s *Sink[T]) Add(row T) error {
 	switch {
 	case s.format.isStructured():
 		if s.v.JSON != nil {
-			return s.addValue(s.v.JSON(row))
+			return s.addStructuredRow(s.v.JSON(row))
 		}
-		return s.addValue(row)
+		return s.addStructuredRow(row)
 	case s.format == formatName:
 		name := s.v.Name
 		if name == nil {
 			name = s.v.Columns[0].Value
 		}
-		return s.addName(name(row))
+		return s.writeNameLine(name(row))
 	case s.format == formatPretty && s.v.Line != nil:
 		s.v.Line(s.w, s.n, row)
 		s.n++
@@ -64,7 +64,7 @@ func (s *Sink[T]) Add(row T) error {
 		}
 		cells = append(cells, cell)
 	}
-	return s.addCells(cells)
+	return s.addTableRow(cells)
 }
 
 // Show writes rows as declared by v, in the format given by the flag. As JSON they are an array,
@@ -83,15 +83,15 @@ func Show[T any](o *Output, v View[T], rows []T) error {
 // HTTP API; text writes its pretty format, and may be nil if that is the table. The formats table,
 // name and jsonl use only rows.
 func ShowDocument[T any](o *Output, v View[T], document any, rows []T, text func(io.Writer) error) error {
-	if done, err := o.writeDocument(v.Indent, document, text); done {
+	if done, err := o.tryWriteDocument(v.Indent, document, text); done {
 		return err
 	}
 	return Show(o, v, rows)
 }
 
-// writeDocument writes the formats that do not use rows, and reports whether the output format is one of
+// tryWriteDocument writes the formats that do not use rows, and reports whether the output format is one of
 // them.
-func (o *Output) writeDocument(indent string, document any, text func(io.Writer) error) (done bool, err error) {
+func (o *Output) tryWriteDocument(indent string, document any, writePretty func(io.Writer) error) (handled bool, err error) {
 	out := o.f.Streams.Out
 	switch f := o.effectiveFormat(); {
 	case f == formatJSON:
@@ -102,11 +102,11 @@ func (o *Output) writeDocument(indent string, document any, text func(io.Writer)
 		return true, executeTemplate(out, o.template, document)
 	case f == formatJQ:
 		b := iostreams.NewBuffer(out)
-		err := o.writeFiltered(b, document, indentOrDefault(indent))
+		err := o.writeThroughJQ(b, document, indentOrDefault(indent))
 		return true, cmp.Or(err, b.Flush())
-	case f == formatPretty && text != nil:
+	case f == formatPretty && writePretty != nil:
 		b := iostreams.NewBuffer(out)
-		if err := text(b); err != nil {
+		if err := writePretty(b); err != nil {
 			return true, err
 		}
 		return true, b.Flush()
@@ -139,19 +139,19 @@ func (f outputFormat) isStructured() bool {
 	return f == formatJSON || f == formatYAML || f == formatJSONL || f == formatTemplate || f == formatJQ
 }
 
-// addValue writes one row in a format that encodes JSON.
-func (s *Sink[T]) addValue(v any) error {
+// addStructuredRow writes one row in a format that encodes JSON.
+func (s *Sink[T]) addStructuredRow(v any) error {
 	defer func() { s.n++ }()
 	switch {
 	case s.format == formatJSON:
-		return s.addJSON(v)
+		return s.writeJSONArrayElement(v)
 	case s.format == formatYAML:
 		return iostreams.WriteYAML(s.w, []any{v})
 	case s.format == formatTemplate || s.format == formatJQ:
 		s.buffered = append(s.buffered, v)
 		return nil
 	case s.out.filter.Enabled():
-		return s.flushOnError(s.out.writeFiltered(s.w, v, ""))
+		return s.flushOnError(s.out.writeThroughJQ(s.w, v, ""))
 	}
 	b, err := iostreams.MarshalJSON(v, "", "")
 	if err != nil {
@@ -161,7 +161,7 @@ func (s *Sink[T]) addValue(v any) error {
 	return err
 }
 
-func (s *Sink[T]) addJSON(v any) error {
+func (s *Sink[T]) writeJSONArrayElement(v any) error {
 	indent := indentOrDefault(s.v.Indent)
 	b, err := iostreams.MarshalJSON(v, indent, indent)
 	if err != nil {
@@ -177,14 +177,14 @@ func (s *Sink[T]) addJSON(v any) error {
 	return err
 }
 
-func (s *Sink[T]) addName(name string) error {
+func (s *Sink[T]) writeNameLine(name string) error {
 	s.n++
 	_, err := fmt.Fprintln(s.w, name)
 	return err
 }
 
-// addCells adds a row to the table, which keeps the slice cells.
-func (s *Sink[T]) addCells(cells []iostreams.Cell) error {
+// addTableRow adds a row to the table, which keeps the slice cells.
+func (s *Sink[T]) addTableRow(cells []iostreams.Cell) error {
 	s.n++
 	if s.table == nil {
 		s.startTable()
@@ -200,7 +200,7 @@ func (s *Sink[T]) startTable() {
 	streams := s.out.f.Streams
 	s.table = &iostreams.Table{Color: streams.ColorOut()}
 	if streams.OutTerminal && s.format != formatWide {
-		s.table.Width, s.table.Fit = streams.Width(), s.fitColumnIndex()
+		s.table.Width, s.table.Fit = streams.Width(), s.truncatableColumnIndex()
 	}
 	if s.format == formatPretty && s.v.NoHeader {
 		return
@@ -214,8 +214,8 @@ func (s *Sink[T]) startTable() {
 	s.table.AddRow(names...)
 }
 
-// fitColumnIndex returns the index of the column that is shortened on a terminal, or -1 if there is none.
-func (s *Sink[T]) fitColumnIndex() int {
+// truncatableColumnIndex returns the index of the column that is shortened on a terminal, or -1 if there is none.
+func (s *Sink[T]) truncatableColumnIndex() int {
 	shown := 0
 	for _, c := range s.v.Columns {
 		if c.Fit {
@@ -244,7 +244,7 @@ func (s *Sink[T]) Close() error {
 	case s.format == formatTemplate:
 		err = executeTemplate(s.w, s.out.template, nonNil(s.buffered))
 	case s.format == formatJQ:
-		err = s.flushOnError(s.out.writeFiltered(s.w, nonNil(s.buffered), indentOrDefault(s.v.Indent)))
+		err = s.flushOnError(s.out.writeThroughJQ(s.w, nonNil(s.buffered), indentOrDefault(s.v.Indent)))
 	case s.n == 0 && (s.format == formatTable || s.format == formatWide):
 		s.startTable() // an empty table still shows its header
 		err = s.table.Write(s.w)

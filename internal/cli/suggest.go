@@ -12,7 +12,7 @@ import (
 // name in SuggestFor, because other tools use that name, and nested commands with exactly that name; failing that,
 // parent's commands with similar names.
 func suggestCommand(parent *cobra.Command, name string) string {
-	candidates := findIntendedCommands(parent, parent, name)
+	candidates := findByNameOrSuggestFor(parent, parent, name)
 	if len(candidates) == 0 {
 		for _, c := range parent.Commands() {
 			if c.IsAvailableCommand() && suggest.IsSimilar(name, c.Name()) {
@@ -23,7 +23,7 @@ func suggestCommand(parent *cobra.Command, name string) string {
 	return suggest.DidYouMean(candidates)
 }
 
-func findIntendedCommands(parent, group *cobra.Command, name string) []string {
+func findByNameOrSuggestFor(parent, group *cobra.Command, name string) []string {
 	var paths []string
 	for _, c := range group.Commands() {
 		if !c.IsAvailableCommand() {
@@ -32,13 +32,13 @@ func findIntendedCommands(parent, group *cobra.Command, name string) []string {
 		if group == parent && slices.Contains(c.SuggestFor, name) || c.Name() == name {
 			paths = append(paths, c.CommandPath())
 		}
-		paths = append(paths, findIntendedCommands(parent, c, name)...)
+		paths = append(paths, findByNameOrSuggestFor(parent, c, name)...)
 	}
 	return paths
 }
 
-// suggestHelp is like suggestCommand but also considers help topics.
-func suggestHelp(parent *cobra.Command, name string) string {
+// suggestCommandOrTopic is like suggestCommand but also considers help topics.
+func suggestCommandOrTopic(parent *cobra.Command, name string) string {
 	if text := unknownCommandHint(parent, name); text != "" || parent.HasParent() {
 		return text
 	}

@@ -21,8 +21,8 @@ func (t Topic) Write(w io.Writer) { t.write(w) }
 // Topics lists the topics of `ctl help TOPIC`, in the order help shows them.
 func Topics() []Topic {
 	return []Topic{
-		{"environment", "Environment variables and their precedence", writeEnvironment},
-		{"exit-codes", "Meaning of exit codes", writeExitCodes},
+		{"environment", "Environment variables and their precedence", writeEnvironmentHelp},
+		{"exit-codes", "Meaning of exit codes", writeExitCodesHelp},
 		{"formatting", "Formats of output: -o json, templates and others", func(w io.Writer) { io.WriteString(w, formattingTopic) }},
 		{"coming-from-consul", "Differences and additions for users of Consul", func(w io.Writer) { io.WriteString(w, comingFromConsulTopic) }},
 	}
@@ -37,7 +37,7 @@ func lookupTopic(name string) (Topic, bool) {
 	return Topic{}, false
 }
 
-func writeEnvironment(w io.Writer) {
+func writeEnvironmentHelp(w io.Writer) {
 	fmt.Fprintln(w, wrapText(`Variables that configure how commands reach an agent. Order of precedence: option, CTL_* variable, CONSUL_* variable, context in use, default. "ctl config explain" shows the source of each setting.
 
 An empty variable counts as not set. If several tokens have the same precedence, a file is used first, then a command. A context given with --context has the precedence of an option. If an option or a variable sets another address, the whole context in use is ignored.`, helpWidth))
@@ -50,14 +50,14 @@ An empty variable counts as not set. If several tokens have the same precedence,
 		if !s.NoFlag {
 			usage += " (--" + s.Name + ")"
 		}
-		writeDefinition(w, strings.Join(s.Variables(), ", "), usage)
+		writeTermAndMeaning(w, strings.Join(s.Variables(), ", "), usage)
 	}
 	for _, v := range OtherVariables() {
-		writeDefinition(w, v.Name, v.Meaning)
+		writeTermAndMeaning(w, v.Name, v.Meaning)
 	}
 }
 
-func writeExitCodes(w io.Writer) {
+func writeExitCodesHelp(w io.Writer) {
 	fmt.Fprint(w, wrapText(`Exit codes are those of Consul's commands. Codes marked "detailed" are used with --exit-codes detailed or CTL_EXIT_CODES=detailed, and always by commands that Consul does not have. Otherwise these failures exit 1.`, helpWidth)+"\n\n")
 	for _, c := range ExitCodes() {
 		text := wrapText(strings.ReplaceAll(c.Meaning, "`", ""), helpWidth-7)
@@ -65,8 +65,8 @@ func writeExitCodes(w io.Writer) {
 	}
 }
 
-// writeDefinition writes a term and, indented below it, its meaning.
-func writeDefinition(w io.Writer, term, meaning string) {
+// writeTermAndMeaning writes a term and, indented below it, its meaning.
+func writeTermAndMeaning(w io.Writer, term, meaning string) {
 	fmt.Fprintf(w, "  %s\n      %s\n", term, strings.ReplaceAll(wrapText(meaning, helpWidth-6), "\n", "\n      "))
 }
 

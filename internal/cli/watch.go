@@ -108,13 +108,13 @@ func ReadDocument[T any](ctx context.Context, w *Watch, v View[T], key func(T) s
 	}
 	ctx, stop := signal.NotifyContext(ctx, os.Interrupt, syscall.SIGTERM)
 	defer stop()
-	s := &watcher[T]{Watch: w, view: v, key: key, source: source, emitEvents: w.emitsEvents()}
+	s := &watcher[T]{Watch: w, view: v, key: key, source: source, emitEvents: w.printsRowEvents()}
 	return first, s.run(ctx, first, meta)
 }
 
-// emitsEvents reports whether each changed row is written as a separate event. This is the machine-readable format,
+// printsRowEvents reports whether each changed row is written as a separate event. This is the machine-readable format,
 // unless --jq transforms the whole result.
-func (w *Watch) emitsEvents() bool {
+func (w *Watch) printsRowEvents() bool {
 	return w.out.format == formatJSONL || !w.f.Streams.OutTerminal && w.out.effectiveFormat() != formatJQ
 }
 
@@ -270,16 +270,16 @@ func (s *watcher[T]) showIfChanged(d Document[T], index uint64) (changed bool, e
 		return false, nil
 	}
 	if s.emitEvents {
-		return true, s.out.writeEvents(events)
+		return true, s.out.writeRowEvents(events)
 	}
 	return true, s.repaint(d)
 }
 
-func (o *Output) writeEvents(events []rowEvent) error {
+func (o *Output) writeRowEvents(events []rowEvent) error {
 	w := o.f.Streams.Out
 	for _, e := range events {
 		if o.filter.Enabled() {
-			if err := o.writeFiltered(w, e, ""); err != nil {
+			if err := o.writeThroughJQ(w, e, ""); err != nil {
 				return err
 			}
 			continue

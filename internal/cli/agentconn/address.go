@@ -15,13 +15,13 @@ func (s *resolvedSettings) agentAddresses() []string {
 	return []string{s.getString("http-addr")}
 }
 
-// splitAddress returns the scheme of an agent's address and the part after it.
-func (s *resolvedSettings) splitAddress(address string) (scheme, rest string, err error) {
+// resolveAddressScheme returns the scheme of an agent's address and the part after it.
+func (s *resolvedSettings) resolveAddressScheme(address string) (scheme, rest string, err error) {
 	ssl, err := s.getBool("http-ssl")
 	if err != nil {
 		return "", "", err
 	}
-	if scheme, rest, err = cutAddress(address); err != nil {
+	if scheme, rest, err = cutScheme(address); err != nil {
 		return "", "", fmt.Errorf("address %q from %s: %w", address, s.describeSource("http-addr"), err)
 	}
 	if scheme == "http" && ssl {
@@ -30,8 +30,8 @@ func (s *resolvedSettings) splitAddress(address string) (scheme, rest string, er
 	return scheme, strings.TrimSuffix(rest, "/"), nil
 }
 
-// cutAddress returns the scheme of an address, http if it has none, and the part after it.
-func cutAddress(address string) (scheme, rest string, err error) {
+// cutScheme returns the scheme of an address, http if it has none, and the part after it.
+func cutScheme(address string) (scheme, rest string, err error) {
 	scheme, rest, found := strings.Cut(address, "://")
 	if !found {
 		scheme, rest = "http", address
@@ -48,7 +48,7 @@ func cutAddress(address string) (scheme, rest string, err error) {
 // CheckAddress returns an error if address is not a valid agent address, in the form that
 // --http-addr accepts. It does not connect.
 func CheckAddress(address string) error {
-	scheme, rest, err := cutAddress(address)
+	scheme, rest, err := cutScheme(address)
 	if err != nil {
 		return fmt.Errorf("address %q: %w", address, err)
 	}

@@ -117,7 +117,7 @@ func (c *Conn) completionNames(ctx context.Context, kind NameKind, typed string)
 	}
 	ctx, cancel := context.WithTimeout(ctx, cmp.Or(c.env.CompletionTimeout, defaultCompletionTimeout))
 	defer cancel()
-	names, err := c.fetchNames(ctx, path, query)
+	names, err := c.fetchCompletionNames(ctx, path, query)
 	switch {
 	case err == nil:
 		writeCompletionCache(file, names)
@@ -129,9 +129,9 @@ func (c *Conn) completionNames(ctx context.Context, kind NameKind, typed string)
 	}
 }
 
-// fetchNames queries path and returns the names in the response, which may be a list of names, a list
+// fetchCompletionNames queries path and returns the names in the response, which may be a list of names, a list
 // of objects with a name, or an object whose fields are the names.
-func (c *Conn) fetchNames(ctx context.Context, path string, query url.Values) ([]string, error) {
+func (c *Conn) fetchCompletionNames(ctx context.Context, path string, query url.Values) ([]string, error) {
 	var raw json.RawMessage
 	_, err := c.API().Get(ctx, client.EscapePath(path), client.Options{Query: query}, &raw)
 	if err != nil {
@@ -155,9 +155,9 @@ func (c *Conn) fetchNames(ctx context.Context, path string, query url.Values) ([
 	return names, err
 }
 
-// completionCachePath returns the cache file for the response to path, or "" if there is no cache directory. Each
+// completionCachePath returns the cache file for the response to apiPath, or "" if there is no cache directory. Each
 // combination of agent and token has its own file.
-func (c *Conn) completionCachePath(path string) string {
+func (c *Conn) completionCachePath(apiPath string) string {
 	dir, ok := c.env.LookupEnv("XDG_CACHE_HOME")
 	if !ok || !filepath.IsAbs(dir) {
 		home, ok := c.env.LookupEnv("HOME")
@@ -167,7 +167,7 @@ func (c *Conn) completionCachePath(path string) string {
 		dir = filepath.Join(home, ".cache")
 	}
 	transport := c.http.Transport.(*roundTripper)
-	sum := sha256.Sum256([]byte(strings.Join(append(c.agents.addresses(), transport.token, c.options.Datacenter, path), "\x00")))
+	sum := sha256.Sum256([]byte(strings.Join(append(c.agents.addresses(), transport.token, c.options.Datacenter, apiPath), "\x00")))
 	return filepath.Join(dir, "ctl", "completion", hex.EncodeToString(sum[:16])+".json")
 }
 

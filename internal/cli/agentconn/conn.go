@@ -75,12 +75,12 @@ type Conn struct {
 	tracker     *responseTracker
 }
 
-// AddFlags adds the connection flags to flags: those for the agent itself or, if servers is true, those that apply only
-// to queries handled by servers.
-func AddFlags(flags *pflag.FlagSet, servers bool) {
+// AddFlags adds the connection flags to flags: those for the agent itself or, if serverQueryFlags is true, those that
+// apply only to queries handled by servers.
+func AddFlags(flags *pflag.FlagSet, serverQueryFlags bool) {
 	for _, s := range Settings() {
 		switch {
-		case s.NoFlag || s.Server != servers:
+		case s.NoFlag || s.Server != serverQueryFlags:
 			continue
 		case s.Bool:
 			flags.Bool(s.Name, false, s.Usage)
@@ -94,14 +94,14 @@ func AddFlags(flags *pflag.FlagSet, servers bool) {
 // Client returns the HTTP client. It does not connect yet. It fails if a setting is invalid or a
 // file that a setting names cannot be read; the error can be shown to the operator as it is.
 func (c *Conn) Client() (*api.Client, error) {
-	client, err := c.newClient()
+	client, err := c.initClient()
 	if err != nil {
 		return nil, fmt.Errorf("Error connecting to the agent: %w", err)
 	}
 	return client, nil
 }
 
-func (c *Conn) newClient() (*api.Client, error) {
+func (c *Conn) initClient() (*api.Client, error) {
 	if c.env.OnOpen != nil {
 		c.env.OnOpen(c)
 	}
@@ -110,7 +110,7 @@ func (c *Conn) newClient() (*api.Client, error) {
 		return nil, err
 	}
 	c.settings = readSettings(c.flags, c.env.LookupEnv, context)
-	if c.agents, err = c.newDefaultAgentPool(); err != nil {
+	if c.agents, err = c.newConfiguredAgentPool(); err != nil {
 		return nil, err
 	}
 	token, err := c.resolveToken()
@@ -260,7 +260,7 @@ func (c *Conn) Secrets() []string { return c.secrets }
 // resolveToken returns the token to send, or "" for none. The origin with the higher precedence is used;
 // within one origin a file comes first, then a command.
 func (c *Conn) resolveToken() (string, error) {
-	name := c.settings.tokenSetting()
+	name := c.settings.effectiveTokenSettingName()
 	if c.settings.originOf(name) == fromDefault {
 		return "", nil
 	}

@@ -37,24 +37,24 @@ func (c selectedContext) describeSource() string {
 
 // LoadContexts reads the operator's contexts and returns them with the path of their file. The path is
 // empty if there is no home directory.
-func LoadContexts(lookup func(string) (string, bool)) (file *contextfile.File, path string, err error) {
-	path = contextfile.Path(lookup)
+func LoadContexts(lookupEnv func(string) (string, bool)) (file *contextfile.File, path string, err error) {
+	path = contextfile.Path(lookupEnv)
 	file, err = contextfile.Load(path)
 	return file, path, err
 }
 
 // selectContext returns the context selected by flag, environment or file. An unknown name is an
 // error; no name selects no context.
-func selectContext(flags *pflag.FlagSet, lookup func(string) (string, bool)) (selectedContext, error) {
+func selectContext(flags *pflag.FlagSet, lookupEnv func(string) (string, bool)) (selectedContext, error) {
 	c := selectedContext{}
 	if flag := flags.Lookup(ContextFlag); flag != nil && flag.Value.String() != "" {
 		c.name, c.origin = flag.Value.String(), fromFlagContext
-	} else if name, ok := lookup(ContextEnv); ok && name != "" {
+	} else if name, ok := lookupEnv(ContextEnv); ok && name != "" {
 		c.name, c.origin = name, fromEnvContext
 	}
-	file, _, err := LoadContexts(lookup)
+	file, _, err := LoadContexts(lookupEnv)
 	if err != nil {
-		if c.name == "" && addressOverrideSource(flags, lookup, fromCurrentContext) != "" {
+		if c.name == "" && addressOverrideSource(flags, lookupEnv, fromCurrentContext) != "" {
 			return selectedContext{}, nil // the file's choice would be ignored anyway
 		}
 		return c, err
@@ -71,15 +71,15 @@ func selectContext(flags *pflag.FlagSet, lookup func(string) (string, bool)) (se
 	return c, nil
 }
 
-// applyAddressOverride marks the selected context as ignored if a setting of higher precedence changes the address. A
+// ignoreContextIfOverridden marks the selected context as ignored if a setting of higher precedence changes the address. A
 // context's address, token and protection belong together: the token must not be sent to another address, and the
 // protection does not apply there. Only a context given with --context is kept, with --http-addr as another route to
 // the same cluster.
-func (s *resolvedSettings) applyAddressOverride(c selectedContext, lookup func(string) (string, bool)) selectedContext {
+func (s *resolvedSettings) ignoreContextIfOverridden(c selectedContext, lookupEnv func(string) (string, bool)) selectedContext {
 	if c.Context == nil || c.origin == fromFlagContext {
 		return c
 	}
-	if by := addressOverrideSource(s.flags, lookup, c.origin); by != "" {
+	if by := addressOverrideSource(s.flags, lookupEnv, c.origin); by != "" {
 		c.ignoreReason = by + " sets another address"
 	}
 	return c
@@ -87,14 +87,14 @@ func (s *resolvedSettings) applyAddressOverride(c selectedContext, lookup func(s
 
 // addressOverrideSource returns the flag or variable that sets an address and has precedence over a context of
 // the given origin, or "" if there is none.
-func addressOverrideSource(flags *pflag.FlagSet, lookup func(string) (string, bool), context origin) string {
+func addressOverrideSource(flags *pflag.FlagSet, lookupEnv func(string) (string, bool), context origin) string {
 	f := flags.Lookup("http-addr")
 	switch {
 	case f != nil && f.Value.String() != "":
 		return "--http-addr"
-	case settingsFromEnv(ctlPrefix, lookup)["http-addr"] != "":
+	case settingsFromEnv(ctlPrefix, lookupEnv)["http-addr"] != "":
 		return "CTL_HTTP_ADDR"
-	case settingsFromEnv(consulPrefix, lookup)["http-addr"] != "" && context < fromConsulEnv:
+	case settingsFromEnv(consulPrefix, lookupEnv)["http-addr"] != "" && context < fromConsulEnv:
 		return "CONSUL_HTTP_ADDR"
 	}
 	return ""

@@ -39,7 +39,7 @@ func (c *Conn) NodeEndpoint(via Endpoint, node Node) (Endpoint, error) {
 		node:      node,
 		hasToken:  c.Token() != "",
 	}
-	return newDiscoveredEndpoint(a, t), nil
+	return newNoRedirectEndpoint(a, t), nil
 }
 
 // ServerEndpoint returns an endpoint for the agent at address, whose host the caller found in the Raft configuration.
@@ -55,20 +55,20 @@ func (c *Conn) ServerEndpoint(address string) (Endpoint, error) {
 		if !ok || a.list[0].base.Scheme != "https" {
 			return Endpoint{}, fmt.Errorf("the token is not sent to %s, which does not use HTTPS", address)
 		}
-		transport.TLSClientConfig.VerifyConnection = requireServerCertificate
+		transport.TLSClientConfig.VerifyConnection = requireServerRoleCert
 	}
-	return newDiscoveredEndpoint(a, &roundTripper{agents: a, token: token, readOnlyErr: c.ReadOnlyError(), tracker: c.tracker}), nil
+	return newNoRedirectEndpoint(a, &roundTripper{agents: a, token: token, readOnlyErr: c.ReadOnlyError(), tracker: c.tracker}), nil
 }
 
-// newDiscoveredEndpoint returns an endpoint that does not follow redirects, which would let the remote side choose the
+// newNoRedirectEndpoint returns an endpoint that does not follow redirects, which would let the remote side choose the
 // request for which it gets a credential.
-func newDiscoveredEndpoint(a *agentPool, t http.RoundTripper) Endpoint {
+func newNoRedirectEndpoint(a *agentPool, t http.RoundTripper) Endpoint {
 	noRedirect := func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }
 	return Endpoint{Address: a.list[0].address, URL: a.baseURL(), HTTP: &http.Client{Transport: t, CheckRedirect: noRedirect}}
 }
 
-// requireServerCertificate fails unless the peer has a verified certificate with a name server.DATACENTER.DOMAIN.
-func requireServerCertificate(s tls.ConnectionState) error {
+// requireServerRoleCert fails unless the peer has a verified certificate with a name server.DATACENTER.DOMAIN.
+func requireServerRoleCert(s tls.ConnectionState) error {
 	if len(s.VerifiedChains) == 0 {
 		return errors.New("the token is not sent to an agent whose certificate is not verified")
 	}

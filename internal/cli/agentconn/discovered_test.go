@@ -92,7 +92,7 @@ func TestDiscoveredAddressesNeverGetTheToken(t *testing.T) {
 		t.Run(c.name, func(t *testing.T) {
 			given, discovered := startRecordingServer(t, nil, c.server), startRecordingServer(t, nil, c.agent)
 			conn := openTestConn(t, map[string]string{"CONSUL_HTTP_AUTH": "user:password"}, "--http-addr="+given.URL)
-			e, err := conn.NodeEndpoint(conn.newEndpoints(conn.agents)[0], Node{Name: "db", Address: discovered.URL})
+			e, err := conn.NodeEndpoint(conn.endpointPerAgent(conn.agents)[0], Node{Name: "db", Address: discovered.URL})
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -134,7 +134,7 @@ func TestNodeAgentGetsNoToken(t *testing.T) {
 		fmt.Fprint(w, `{"Config":{"NodeName":"db"}}`)
 	})
 	conn := openTestConn(t, nil, "--http-addr="+host.URL)
-	queried := &Agent{Endpoint: conn.newEndpoints(conn.agents)[0], Node: "s1"}
+	queried := &Agent{Endpoint: conn.endpointPerAgent(conn.agents)[0], Node: "s1"}
 	agent, err := conn.AgentForNode(t.Context(), queried, &api.Node{Node: "db", Address: "127.0.0.1"}, "")
 	if err == nil {
 		err = agent.SetMaintenance(t.Context(), "", true, "")

@@ -29,7 +29,7 @@ func (s *resolvedSettings) childEnviron(token string) []string {
 		if name != "" && (from.isContext() || from == fromDefault) {
 			ctlValue = "" // the context contains it
 		}
-		if set.Name == "token" && name != "" && s.originOf(s.tokenSetting()).isContext() {
+		if set.Name == "token" && name != "" && s.originOf(s.effectiveTokenSettingName()).isContext() {
 			ctlValue = ""
 		}
 		out = append(out, ctlPrefix+set.Env+"="+ctlValue)

@@ -68,16 +68,16 @@ func (s *resolvedSettings) explainSetting(set Setting) ExplainedSetting {
 	case set.Name == "http-addr":
 		e.Value = strings.Join(s.agentAddresses(), ", ")
 	}
-	if strings.HasPrefix(set.Name, "token") && e.Source != "" && set.Name != s.tokenSetting() {
-		e.Note = "not used: --" + s.tokenSetting() + " from " + s.describeSource(s.tokenSetting()) + " has precedence"
+	if strings.HasPrefix(set.Name, "token") && e.Source != "" && set.Name != s.effectiveTokenSettingName() {
+		e.Note = "not used: --" + s.effectiveTokenSettingName() + " from " + s.describeSource(s.effectiveTokenSettingName()) + " has precedence"
 	}
 	return e
 }
 
 // EnvSettings returns the settings given by environment variables, by name: CTL_* first, then
 // CONSUL_*.
-func EnvSettings(lookup func(string) (string, bool)) map[string]string {
-	all := settingsFromEnv(consulPrefix, lookup)
-	maps.Copy(all, settingsFromEnv(ctlPrefix, lookup))
+func EnvSettings(lookupEnv func(string) (string, bool)) map[string]string {
+	all := settingsFromEnv(consulPrefix, lookupEnv)
+	maps.Copy(all, settingsFromEnv(ctlPrefix, lookupEnv))
 	return all
 }

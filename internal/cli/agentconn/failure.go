@@ -46,7 +46,7 @@ func (c *Conn) errorKind(err error) failure.Kind {
 		return failure.Unavailable
 	}
 	if statusErr, ok := errors.AsType[api.StatusError](err); ok && c != nil && c.tracker != nil {
-		return c.tracker.lookupKind(statusErr)
+		return c.tracker.lookupFailureKind(statusErr)
 	}
 	return failure.KindOf(err)
 }

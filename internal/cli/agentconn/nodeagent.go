@@ -43,11 +43,11 @@ func (c *Conn) AgentAt(ctx context.Context, address string) (*Agent, error) {
 	if err != nil {
 		return nil, err
 	}
-	return fetchAgent(ctx, list[0])
+	return fetchAgentInfo(ctx, list[0])
 }
 
-// fetchAgent reads the settings of the agent at e.
-func fetchAgent(ctx context.Context, e Endpoint) (*Agent, error) {
+// fetchAgentInfo reads the settings of the agent at e.
+func fetchAgentInfo(ctx context.Context, e Endpoint) (*Agent, error) {
 	ctx, cancel := context.WithTimeout(ctx, selfTimeout)
 	defer cancel()
 	resp, err := e.API().Get(ctx, "/v1/agent/self", client.Options{}, nil)
@@ -86,7 +86,7 @@ func (c *Conn) AgentForNode(ctx context.Context, queried *Agent, node *api.Node,
 		if err != nil {
 			return nil, err
 		}
-		return fetchNodeAgent(ctx, list[0], node)
+		return fetchAndVerifyNodeAgent(ctx, list[0], node)
 	}
 	if queried.isNode(node) {
 		return queried, nil
@@ -102,7 +102,7 @@ func (c *Conn) AgentForNode(ctx context.Context, queried *Agent, node *api.Node,
 	discovered := Node{Name: node.Node, Address: APIAddressOnHost(queried.Address, node.Address), Datacenter: node.Datacenter}
 	e, err := c.NodeEndpoint(queried.Endpoint, discovered)
 	if err == nil {
-		found, err = fetchNodeAgent(ctx, e, node)
+		found, err = fetchAndVerifyNodeAgent(ctx, e, node)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("%s, or run this command on node %s (%w)", reason, node.Node, err)
@@ -110,9 +110,9 @@ func (c *Conn) AgentForNode(ctx context.Context, queried *Agent, node *api.Node,
 	return found, nil
 }
 
-// fetchNodeAgent returns the agent at e, or an error if it is not node's agent.
-func fetchNodeAgent(ctx context.Context, e Endpoint, node *api.Node) (*Agent, error) {
-	found, err := fetchAgent(ctx, e)
+// fetchAndVerifyNodeAgent returns the agent at e, or an error if it is not node's agent.
+func fetchAndVerifyNodeAgent(ctx context.Context, e Endpoint, node *api.Node) (*Agent, error) {
+	found, err := fetchAgentInfo(ctx, e)
 	if err != nil {
 		return nil, fmt.Errorf("the agent of node %s cannot be reached at %s: %v", node.Node, e.Address, err) //nolint:errorlint // see AgentForNode
 	}
@@ -149,7 +149,7 @@ func (a *Agent) whyCannotForward(ctx context.Context, node *api.Node) (string, e
 	case !a.canForward:
 		return fmt.Sprintf("agent %s is of a version that does not pass requests on to other nodes: query a newer agent", a.Node), nil
 	}
-	m, err := a.findMember(ctx, node)
+	m, err := a.fetchGossipMember(ctx, node)
 	if err != nil {
 		return "", err
 	}
@@ -159,8 +159,8 @@ func (a *Agent) whyCannotForward(ctx context.Context, node *api.Node) (string, e
 	return fmt.Sprintf(`node %s accepts no requests of other agents: set "remote_acts": true in the configuration of its agent and restart it`, node.Node), nil
 }
 
-// findMember returns the member of this agent's gossip pool with the name of node, or nil.
-func (a *Agent) findMember(ctx context.Context, node *api.Node) (*api.AgentMember, error) {
+// fetchGossipMember returns the member of this agent's gossip pool with the name of node, or nil.
+func (a *Agent) fetchGossipMember(ctx context.Context, node *api.Node) (*api.AgentMember, error) {
 	var members []api.AgentMember
 	if _, err := a.API().Get(ctx, "/v1/agent/members", client.Options{}, &members); err != nil {
 		return nil, err
@@ -177,7 +177,7 @@ func (a *Agent) StoppedReason(ctx context.Context, node *api.Node) (string, erro
 	if !a.inDatacenter(node.Datacenter) || a.isNode(node) {
 		return "", nil
 	}
-	m, err := a.findMember(ctx, node)
+	m, err := a.fetchGossipMember(ctx, node)
 	switch {
 	case err != nil:
 		return "", fmt.Errorf("read the members: %w", err)

@@ -33,15 +33,15 @@ type agentTransport struct {
 	transport http.RoundTripper
 }
 
-// newDefaultAgentPool returns a pool of the configured agents. It does not connect to them.
-func (c *Conn) newDefaultAgentPool() (*agentPool, error) {
+// newConfiguredAgentPool returns a pool of the configured agents. It does not connect to them.
+func (c *Conn) newConfiguredAgentPool() (*agentPool, error) {
 	return c.newAgentPool(c.settings.agentAddresses())
 }
 
 // newAgentPool returns a pool of the agents at addresses. It does not connect to them.
 func (c *Conn) newAgentPool(addresses []string) (*agentPool, error) {
 	a := &agentPool{}
-	transport, err := c.settings.httpTransport()
+	transport, err := c.settings.newHTTPTransport()
 	if err != nil {
 		return nil, err
 	}
@@ -52,7 +52,7 @@ func (c *Conn) newAgentPool(addresses []string) (*agentPool, error) {
 		transport.DialContext = (&net.Dialer{Timeout: failoverDialTimeout, KeepAlive: 30 * time.Second}).DialContext
 	}
 	for _, address := range addresses {
-		scheme, rest, err := c.settings.splitAddress(address)
+		scheme, rest, err := c.settings.resolveAddressScheme(address)
 		if err != nil {
 			return nil, err
 		}
@@ -112,7 +112,7 @@ func (a *agentPool) sendWithFailover(req *http.Request) (*http.Response, error) 
 		a.mu.Lock()
 		a.currentIndex = index
 		a.mu.Unlock()
-		attempt, err := a.list[index].rewriteRequest(req, a.list[0].base, i > 0)
+		attempt, err := a.list[index].retargetRequest(req, a.list[0].base, i > 0)
 		if err != nil {
 			return nil, err
 		}
@@ -136,8 +136,8 @@ func (a *agentPool) sendWithFailover(req *http.Request) (*http.Response, error) 
 	return nil, &unreachableError{fmt.Errorf("none of the %d addresses could be reached: %s", len(failures), strings.Join(texts, "; "))}
 }
 
-// rewriteRequest returns a copy of req addressed to this agent. On a retry, it rewinds the body.
-func (a *agentTransport) rewriteRequest(req *http.Request, base *url.URL, isRetry bool) (*http.Request, error) {
+// retargetRequest returns a copy of req addressed to this agent. On a retry, it rewinds the body.
+func (a *agentTransport) retargetRequest(req *http.Request, base *url.URL, isRetry bool) (*http.Request, error) {
 	req = req.Clone(req.Context())
 	req.URL.Scheme, req.URL.Host, req.Host = a.base.Scheme, a.base.Host, ""
 	req.URL.Path = strings.TrimSuffix(a.base.Path, "/") + strings.TrimPrefix(req.URL.Path, strings.TrimSuffix(base.Path, "/"))

@@ -104,15 +104,15 @@ type resolvedSettings struct {
 
 // readSettings merges flags, environment and context. An empty variable counts as not set. So does
 // an empty flag, except --token, where it means no token.
-func readSettings(flags *pflag.FlagSet, lookup func(string) (string, bool), context selectedContext) *resolvedSettings {
+func readSettings(flags *pflag.FlagSet, lookupEnv func(string) (string, bool), context selectedContext) *resolvedSettings {
 	s := &resolvedSettings{v: viper.New(), flags: flags, origins: map[string]origin{}, byName: map[string]Setting{}}
 	for _, set := range Settings() {
 		s.byName[set.Name] = set
 	}
-	s.context = s.applyAddressOverride(context, lookup)
+	s.context = s.ignoreContextIfOverridden(context, lookupEnv)
 	layers := map[origin]map[string]string{
-		fromConsulEnv: settingsFromEnv(consulPrefix, lookup),
-		fromCtlEnv:    settingsFromEnv(ctlPrefix, lookup),
+		fromConsulEnv: settingsFromEnv(consulPrefix, lookupEnv),
+		fromCtlEnv:    settingsFromEnv(ctlPrefix, lookupEnv),
 	}
 	if c := s.context; c.Context != nil && c.ignoreReason == "" {
 		layers[c.origin] = c.Settings()
@@ -136,13 +136,13 @@ func readSettings(flags *pflag.FlagSet, lookup func(string) (string, bool), cont
 }
 
 // settingsFromEnv returns the settings given by variables with the prefix.
-func settingsFromEnv(prefix string, lookup func(string) (string, bool)) map[string]string {
+func settingsFromEnv(prefix string, lookupEnv func(string) (string, bool)) map[string]string {
 	layer := map[string]string{}
 	for _, set := range Settings() {
 		if set.Env == "" || (set.CtlOnly && prefix == consulPrefix) {
 			continue
 		}
-		if value, ok := lookup(prefix + set.Env); ok && value != "" {
+		if value, ok := lookupEnv(prefix + set.Env); ok && value != "" {
 			layer[set.Name] = value
 		}
 	}
@@ -188,8 +188,8 @@ func (s *resolvedSettings) describeSource(name string) string {
 	}
 }
 
-// tokenSetting returns the name of the setting that supplies the token.
-func (s *resolvedSettings) tokenSetting() string {
+// effectiveTokenSettingName returns the name of the setting that supplies the token.
+func (s *resolvedSettings) effectiveTokenSettingName() string {
 	name := "token"
 	for _, other := range []string{"token-command", "token-file"} {
 		if s.originOf(other) != fromDefault && s.originOf(other) >= s.originOf(name) {

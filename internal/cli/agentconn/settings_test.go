@@ -152,7 +152,7 @@ func TestAddress(t *testing.T) {
 		{"no text after the scheme", nil, "http://", "", "no host after the scheme"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			scheme, rest, err := testConn(t, c.env, "--http-addr", c.address).settings.splitAddress(c.address)
+			scheme, rest, err := testConn(t, c.env, "--http-addr", c.address).settings.resolveAddressScheme(c.address)
 			if c.wantErr != "" {
 				if err == nil || !strings.Contains(err.Error(), c.wantErr) {
 					t.Errorf("error %v, want %q", err, c.wantErr)

@@ -61,7 +61,7 @@ func (t *Target) WithToken(secret, from string) *Target {
 	old.token = secret
 	c.http = &http.Client{Transport: &old}
 	other.conn, other.Client, other.TokenFrom = &c, nil, from
-	other.Endpoints = c.newEndpoints(c.agents)
+	other.Endpoints = c.endpointPerAgent(c.agents)
 	other.Environ = append(slices.Clone(t.Environ), ctlPrefix+"HTTP_TOKEN="+secret, consulPrefix+"HTTP_TOKEN="+secret)
 	return &other
 }
@@ -97,7 +97,7 @@ func (c *Conn) Target() (*Target, error) {
 			t.ReadOnly = "the context " + t.Context + " is read-only"
 		}
 	}
-	t.Endpoints = c.newEndpoints(c.agents)
+	t.Endpoints = c.endpointPerAgent(c.agents)
 	t.Environ = c.settings.childEnviron(c.http.Transport.(*roundTripper).token)
 	return t, nil
 }
@@ -110,10 +110,10 @@ func (c *Conn) Endpoints(addresses []string) ([]Endpoint, error) {
 	if err != nil {
 		return nil, err
 	}
-	return c.newEndpoints(a), nil
+	return c.endpointPerAgent(a), nil
 }
 
-func (c *Conn) newEndpoints(a *agentPool) []Endpoint {
+func (c *Conn) endpointPerAgent(a *agentPool) []Endpoint {
 	var list []Endpoint
 	token := c.http.Transport.(*roundTripper).token
 	for _, agent := range a.list {

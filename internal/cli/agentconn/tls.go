@@ -9,13 +9,13 @@ import (
 	"github.com/hashicorp/consul/api"
 )
 
-// httpTransport returns a transport with the TLS settings.
-func (s *resolvedSettings) httpTransport() (*http.Transport, error) {
+// newHTTPTransport returns a transport with the TLS settings.
+func (s *resolvedSettings) newHTTPTransport() (*http.Transport, error) {
 	verify, err := s.getBool("http-ssl-verify")
 	if err != nil {
 		return nil, err
 	}
-	conf, err := s.tlsConfig(!verify)
+	conf, err := s.loadTLSConfig(!verify)
 	if err != nil {
 		return nil, fmt.Errorf("TLS settings: %w", err)
 	}
@@ -28,8 +28,8 @@ func (s *resolvedSettings) httpTransport() (*http.Transport, error) {
 	return t, nil
 }
 
-// tlsConfig reads the files of the TLS settings. insecure disables the verification of the agent.
-func (s *resolvedSettings) tlsConfig(insecure bool) (*tls.Config, error) {
+// loadTLSConfig reads the files of the TLS settings. insecure disables the verification of the agent.
+func (s *resolvedSettings) loadTLSConfig(insecure bool) (*tls.Config, error) {
 	conf, err := api.SetupTLSConfig(&api.TLSConfig{
 		Address:            s.getString("tls-server-name"),
 		CAFile:             s.getString("ca-file"),

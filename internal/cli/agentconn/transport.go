@@ -63,7 +63,7 @@ func (t *roundTripper) RoundTrip(req *http.Request) (*http.Response, error) {
 	case kind == failure.Unavailable || kind == failure.Timeout:
 		return nil, failure.Wrap(kind, responseError(resp))
 	default:
-		t.tracker.recordKind(resp, kind)
+		t.tracker.recordFailureKind(resp, kind)
 	}
 	return resp, nil
 }
@@ -90,8 +90,8 @@ type responseTracker struct {
 	wrote atomic.Bool
 }
 
-// recordKind stores the kind of resp, whose body can still be read afterwards.
-func (k *responseTracker) recordKind(resp *http.Response, kind failure.Kind) {
+// recordFailureKind stores the kind of resp, whose body can still be read afterwards.
+func (k *responseTracker) recordFailureKind(resp *http.Response, kind failure.Kind) {
 	text, _ := io.ReadAll(io.LimitReader(resp.Body, maxErrorText)) // the client will hit the same error
 	resp.Body = struct {
 		io.Reader
@@ -102,8 +102,8 @@ func (k *responseTracker) recordKind(resp *http.Response, kind failure.Kind) {
 	k.kindByError[consulapi.StatusError{Code: resp.StatusCode, Body: strings.TrimSpace(string(text))}] = kind
 }
 
-// lookupKind returns the kind of a response.
-func (k *responseTracker) lookupKind(statusErr consulapi.StatusError) failure.Kind {
+// lookupFailureKind returns the kind of a response.
+func (k *responseTracker) lookupFailureKind(statusErr consulapi.StatusError) failure.Kind {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	if kind, ok := k.kindByError[statusErr]; ok {

@@ -34,14 +34,14 @@ func PrepareCompletion(root *cobra.Command, args []string) (rewritten []string, 
 	typed := words[len(words)-1]
 	if last.kind == flagName && !strings.HasPrefix(typed, "--") {
 		last.text = "-" + typed
-		restore = dropDash
+		restore = trimOneDashPerLine
 	}
 	out := append([]string{args[0]}, before...)
 	return append(out, last.text), restore
 }
 
-// dropDash removes one dash from every line that begins with two.
-func dropDash(completions []byte) []byte {
+// trimOneDashPerLine removes one dash from every line that begins with two.
+func trimOneDashPerLine(completions []byte) []byte {
 	lines := bytes.SplitAfter(completions, []byte("\n"))
 	for i, l := range lines {
 		if bytes.HasPrefix(l, []byte("--")) {

@@ -64,11 +64,11 @@ type File struct {
 
 // Path returns the path of the file, in the directory given by XDG_CONFIG_HOME, else by APPDATA on
 // Windows, else in ~/.config. It is empty if there is no home directory.
-func Path(lookup func(string) (string, bool)) string {
+func Path(lookupEnv func(string) (string, bool)) string {
 	for _, place := range []struct{ env, below string }{
 		{"XDG_CONFIG_HOME", ""}, {"APPDATA", ""}, {"HOME", ".config"},
 	} {
-		if dir, ok := lookup(place.env); ok && filepath.IsAbs(dir) {
+		if dir, ok := lookupEnv(place.env); ok && filepath.IsAbs(dir) {
 			return filepath.Join(dir, place.below, "ctl", "config.json")
 		}
 	}
@@ -177,7 +177,7 @@ func (f *File) Remove(name string) error {
 		return err
 	}
 	delete(f.Contexts, name)
-	f.updateReferences(name, "")
+	f.renameCurrentAndPrevious(name, "")
 	return nil
 }
 
@@ -195,11 +195,11 @@ func (f *File) Rename(from, to string) error {
 	}
 	delete(f.Contexts, from)
 	f.Contexts[to] = c
-	f.updateReferences(from, to)
+	f.renameCurrentAndPrevious(from, to)
 	return nil
 }
 
-func (f *File) updateReferences(from, to string) {
+func (f *File) renameCurrentAndPrevious(from, to string) {
 	if f.Current == from {
 		f.Current = to
 	}

@@ -33,8 +33,8 @@ func New(text string) (*Filter, error) {
 	at := -1
 	if parse, ok := errors.AsType[*gojq.ParseError](err); ok {
 		at = parse.Offset - len(parse.Token)
-	} else if name := undefinedName(err); name != "" {
-		at = findUndefinedName(text, name)
+	} else if name := undefinedNameFromError(err); name != "" {
+		at = undefinedNameOffset(text, name)
 	}
 	if at < 0 || at > len(text) {
 		return nil, err
@@ -59,8 +59,8 @@ func compileQuery(text string) (*gojq.Code, error) {
 	return code, err
 }
 
-// undefinedName returns the name that err reports as undefined, or "" if err has another cause.
-func undefinedName(err error) string {
+// undefinedNameFromError returns the name that err reports as undefined, or "" if err has another cause.
+func undefinedNameFromError(err error) string {
 	if err == nil {
 		return ""
 	}
@@ -69,15 +69,15 @@ func undefinedName(err error) string {
 	return name
 }
 
-// findUndefinedName returns the offset in text of the undefined name, or -1 if it cannot be determined. The compiler
+// undefinedNameOffset returns the offset in text of the undefined name, or -1 if it cannot be determined. The compiler
 // reports no position, so each occurrence is replaced in turn by another name until the compiler reports that name.
-func findUndefinedName(text, name string) int {
+func undefinedNameOffset(text, name string) int {
 	other := name + "_elsewhere"
 	for at := 0; at < len(text); at++ {
 		if !strings.HasPrefix(text[at:], name) {
 			continue
 		}
-		if _, err := compileQuery(text[:at] + other + text[at+len(name):]); undefinedName(err) == other {
+		if _, err := compileQuery(text[:at] + other + text[at+len(name):]); undefinedNameFromError(err) == other {
 			return at
 		}
 	}

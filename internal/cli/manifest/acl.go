@@ -92,14 +92,14 @@ func invalidIdentityError(field, name string) error {
 
 const pathPolicy = "/v1/acl/policy"
 
-func newPolicyKind() Kind {
+func newACLPolicyKind() Kind {
 	type response struct {
 		aclObjectJSON
 		Policy
 	}
 	find := func(ctx context.Context, a Agent, path string) (*clusterObject, error) {
 		var found response
-		if ok, err := getJSON(ctx, a, pathPolicy+"/"+path, &found); !ok {
+		if ok, err := getJSONIfExists(ctx, a, pathPolicy+"/"+path, &found); !ok {
 			return nil, err
 		}
 		slices.Sort(found.Datacenters)
@@ -136,7 +136,7 @@ func newPolicyKind() Kind {
 
 const pathRole = "/v1/acl/role"
 
-func newRoleKind() Kind {
+func newACLRoleKind() Kind {
 	type response struct {
 		aclObjectJSON
 		Role
@@ -176,7 +176,7 @@ func newRoleKind() Kind {
 		},
 		find: func(ctx context.Context, a Agent, path string) (*clusterObject, error) {
 			var found response
-			if ok, err := getJSON(ctx, a, pathRole+"/"+path, &found); !ok {
+			if ok, err := getJSONIfExists(ctx, a, pathRole+"/"+path, &found); !ok {
 				return nil, err
 			}
 			found.sortLists()

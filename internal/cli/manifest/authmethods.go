@@ -66,7 +66,7 @@ func (authMethodKind) Kind() string { return KindAuthMethod }
 func (authMethodKind) Spec() any    { return AuthMethod{} }
 
 func (authMethodKind) Canonicalize(name string, spec json.RawMessage) (json.RawMessage, error) {
-	m, err := parseMethod(spec)
+	m, err := parseAuthMethodSpec(spec)
 	if err == nil && !names.ValidAuthMethod(name) {
 		err = errInvalidName
 	}
@@ -76,8 +76,8 @@ func (authMethodKind) Canonicalize(name string, spec json.RawMessage) (json.RawM
 	return encodeCanonical(m), err
 }
 
-// parseMethod decodes a spec, preserving number precision.
-func parseMethod(spec json.RawMessage) (AuthMethod, error) {
+// parseAuthMethodSpec decodes a spec, preserving number precision.
+func parseAuthMethodSpec(spec json.RawMessage) (AuthMethod, error) {
 	var m AuthMethod
 	if err := decodeStrict(spec, &m); err != nil {
 		return m, err
@@ -86,10 +86,10 @@ func parseMethod(spec json.RawMessage) (AuthMethod, error) {
 	return m, nil
 }
 
-// readWithRules returns an auth method with its binding rules, or nil.
-func (authMethodKind) readWithRules(ctx context.Context, a Agent, name string) (*Document, []ruleJSON, error) {
+// readWithBindingRules returns an auth method with its binding rules, or nil.
+func (authMethodKind) readWithBindingRules(ctx context.Context, a Agent, name string) (*Document, []ruleJSON, error) {
 	var found methodJSON
-	if ok, err := getJSON(ctx, a, pathMethod+"/"+name, &found); !ok {
+	if ok, err := getJSONIfExists(ctx, a, pathMethod+"/"+name, &found); !ok {
 		return nil, nil, err
 	}
 	var rules []ruleJSON
@@ -131,15 +131,15 @@ func (k authMethodKind) List(ctx context.Context, a Agent) ([]Document, []Omitte
 
 func (k authMethodKind) Read(ctx context.Context, a Agent, names []string) ([]Document, error) {
 	return mapConcurrently(ctx, names, func(ctx context.Context, name string) (*Document, error) {
-		d, _, err := k.readWithRules(ctx, a, name)
+		d, _, err := k.readWithBindingRules(ctx, a, name)
 		return d, err
 	})
 }
 
-// rulesIfUnchanged returns the binding rules of the auth method that have describes. It fails with failure.Conflict if
+// readBindingRulesIfUnchanged returns the binding rules of the auth method that have describes. It fails with failure.Conflict if
 // the method or its rules have changed since.
-func (k authMethodKind) rulesIfUnchanged(ctx context.Context, a Agent, d Document, have *Document) ([]ruleJSON, error) {
-	found, rules, err := k.readWithRules(ctx, a, d.Name)
+func (k authMethodKind) readBindingRulesIfUnchanged(ctx context.Context, a Agent, d Document, have *Document) ([]ruleJSON, error) {
+	found, rules, err := k.readWithBindingRules(ctx, a, d.Name)
 	switch {
 	case err != nil:
 		return nil, err
@@ -152,11 +152,11 @@ func (k authMethodKind) rulesIfUnchanged(ctx context.Context, a Agent, d Documen
 // Write writes the method first, because its rules refer to it. If a rule is rejected, the others are unchanged, and
 // the next write resumes.
 func (k authMethodKind) Write(ctx context.Context, a Agent, want Document, have *Document) error {
-	old, err := k.rulesIfUnchanged(ctx, a, want, have)
+	old, err := k.readBindingRulesIfUnchanged(ctx, a, want, have)
 	if err != nil {
 		return err
 	}
-	m, err := parseMethod(want.Spec)
+	m, err := parseAuthMethodSpec(want.Spec)
 	if err != nil {
 		return err
 	}
@@ -169,7 +169,7 @@ func (k authMethodKind) Write(ctx context.Context, a Agent, want Document, have 
 	if have == nil {
 		err = sendJSON(ctx, a, http.MethodPut, pathMethod, nil, body, nil)
 	} else {
-		err = convertCASError(sendJSON(ctx, a, http.MethodPut, pathMethod+"/"+want.Name, casQuery(have), body, nil), want)
+		err = convertCASError(sendJSON(ctx, a, http.MethodPut, pathMethod+"/"+want.Name, casQueryParams(have), body, nil), want)
 	}
 	if err != nil {
 		return err
@@ -198,8 +198,8 @@ func (k authMethodKind) Write(ctx context.Context, a Agent, want Document, have 
 
 // Delete deletes an auth method. The cluster deletes its binding rules and login tokens.
 func (k authMethodKind) Delete(ctx context.Context, a Agent, have Document) error {
-	if _, err := k.rulesIfUnchanged(ctx, a, have, &have); err != nil {
+	if _, err := k.readBindingRulesIfUnchanged(ctx, a, have, &have); err != nil {
 		return err
 	}
-	return convertCASError(sendJSON(ctx, a, http.MethodDelete, pathMethod+"/"+have.Name, casQuery(&have), nil, nil), have)
+	return convertCASError(sendJSON(ctx, a, http.MethodDelete, pathMethod+"/"+have.Name, casQueryParams(&have), nil, nil), have)
 }

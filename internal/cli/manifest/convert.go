@@ -25,8 +25,8 @@ func resolveAlias(n *yaml.Node) *yaml.Node {
 	return n
 }
 
-// countAlias counts an alias at n. It returns false if the file has too many, or a cyclic one.
-func (r *documentReader) countAlias(n *yaml.Node) bool {
+// consumeAliasBudget counts an alias at n. It returns false if the file has too many, or a cyclic one.
+func (r *documentReader) consumeAliasBudget(n *yaml.Node) bool {
 	if r.aliasCount++; r.aliasCount == maxAliases {
 		r.addProblem(n, "the references of the file stand for more than %d values", maxAliases)
 	}
@@ -43,7 +43,7 @@ func (r *documentReader) convertSpec(n *yaml.Node, prototype any) any {
 // so a version such as 1.10 needs no quotes.
 func (r *documentReader) convertValue(n *yaml.Node, path string, t reflect.Type) any {
 	if n.Kind == yaml.AliasNode {
-		r.countAlias(n)
+		r.consumeAliasBudget(n)
 		n = resolveAlias(n)
 	}
 	if r.aliasCount >= maxAliases || n.ShortTag() == "!!null" {
@@ -83,7 +83,7 @@ func (r *documentReader) convertValue(n *yaml.Node, path string, t reflect.Type)
 // convertStruct converts an object with known fields.
 func (r *documentReader) convertStruct(n *yaml.Node, path string, t reflect.Type, fields []Field) any {
 	object := map[string]any{}
-	r.forEachMember(n, objectName(path), func(key, value *yaml.Node) {
+	r.forEachMappingEntry(n, fieldPathOrSpec(path), func(key, value *yaml.Node) {
 		i := slices.IndexFunc(fields, func(f Field) bool {
 			return normalizeFieldName(key.Value) == normalizeFieldName(f.Name) || normalizeFieldName(key.Value) == f.Alias
 		})
@@ -97,7 +97,7 @@ func (r *documentReader) convertStruct(n *yaml.Node, path string, t reflect.Type
 			if hint == "" {
 				hint = "; the fields are " + strings.Join(names, ", ")
 			}
-			r.addProblem(key, "%s has no field %s%s", objectName(path), key.Value, hint)
+			r.addProblem(key, "%s has no field %s%s", fieldPathOrSpec(path), key.Value, hint)
 		case fields[i].Computed:
 		default:
 			name := fields[i].Name
@@ -112,9 +112,9 @@ func (r *documentReader) convertStruct(n *yaml.Node, path string, t reflect.Type
 	return object
 }
 
-// forEachMember calls fn for each member of an object, including those merged with the key <<. The object's own members
+// forEachMappingEntry calls fn for each member of an object, including those merged with the key <<. The object's own members
 // take precedence.
-func (r *documentReader) forEachMember(n *yaml.Node, path string, fn func(key, value *yaml.Node)) {
+func (r *documentReader) forEachMappingEntry(n *yaml.Node, path string, fn func(key, value *yaml.Node)) {
 	if n = resolveAlias(n); n.Kind != yaml.MappingNode {
 		r.addProblem(n, "%s must be an object", path)
 		return
@@ -135,10 +135,10 @@ func (r *documentReader) forEachMember(n *yaml.Node, path string, fn func(key, v
 			merged = merged[0].Content
 		}
 		for _, m := range merged {
-			if !r.countAlias(m) {
+			if !r.consumeAliasBudget(m) {
 				return
 			}
-			r.forEachMember(m, path, func(key, value *yaml.Node) {
+			r.forEachMappingEntry(m, path, func(key, value *yaml.Node) {
 				if !own[key.Value] {
 					own[key.Value] = true
 					fn(key, value)
@@ -150,7 +150,7 @@ func (r *documentReader) forEachMember(n *yaml.Node, path string, fn func(key, v
 
 func (r *documentReader) convertMap(n *yaml.Node, path string, element reflect.Type) any {
 	object := map[string]any{}
-	r.forEachMember(n, path, func(key, value *yaml.Node) {
+	r.forEachMappingEntry(n, path, func(key, value *yaml.Node) {
 		if _, duplicate := object[key.Value]; duplicate {
 			r.addProblem(key, "%s is given twice", joinPath(path, key.Value))
 		}
@@ -266,8 +266,8 @@ func joinPath(path, key string) string {
 	return path + "." + key
 }
 
-// objectName returns the name of an object in messages.
-func objectName(path string) string {
+// fieldPathOrSpec returns the name of an object in messages.
+func fieldPathOrSpec(path string) string {
 	if path == "" {
 		return "spec"
 	}

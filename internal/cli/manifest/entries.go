@@ -99,7 +99,7 @@ func decodeObject(text json.RawMessage) (map[string]any, error) {
 // toDocument returns the document of an entry in a response. It fails if this version does not know a field of the entry.
 func (e configEntryKind) toDocument(members map[string]any) (*Document, error) {
 	name, _ := members["Name"].(string)
-	removeDefaults(members)
+	stripDefaultTenancy(members)
 	found, err := entry.Decode(members)
 	if err == nil {
 		err = entry.NormalizeAndValidate(found) // the agent may store it in another form
@@ -112,13 +112,13 @@ func (e configEntryKind) toDocument(members map[string]any) (*Document, error) {
 	return &Document{Kind: e.kind, Name: name, Spec: encodeCanonical(found), Index: index}, nil
 }
 
-// removeDefaults removes the default namespace and partition names, which Consul Enterprise adds to entries.
+// stripDefaultTenancy removes the default namespace and partition names, which Consul Enterprise adds to entries.
 // User-defined maps are left unchanged.
-func removeDefaults(value any) {
+func stripDefaultTenancy(value any) {
 	switch v := value.(type) {
 	case []any:
 		for _, element := range v {
-			removeDefaults(element)
+			stripDefaultTenancy(element)
 		}
 	case map[string]any:
 		for _, key := range []string{"Namespace", "Partition"} {
@@ -128,7 +128,7 @@ func removeDefaults(value any) {
 		}
 		for key, member := range v {
 			if !slices.Contains([]string{"Meta", "Config", "Arguments", "Add", "Set"}, key) {
-				removeDefaults(member)
+				stripDefaultTenancy(member)
 			}
 		}
 	}
@@ -161,7 +161,7 @@ func (e configEntryKind) List(ctx context.Context, a Agent) (found []Document, o
 func (e configEntryKind) Read(ctx context.Context, a Agent, names []string) ([]Document, error) {
 	return mapConcurrently(ctx, names, func(ctx context.Context, name string) (*Document, error) {
 		var members map[string]any
-		if ok, err := getJSON(ctx, a, "/v1/config/"+e.kind+"/"+name, &members); !ok {
+		if ok, err := getJSONIfExists(ctx, a, "/v1/config/"+e.kind+"/"+name, &members); !ok {
 			return nil, err
 		}
 		return e.toDocument(members)
@@ -177,9 +177,9 @@ func (e configEntryKind) Write(ctx context.Context, a Agent, want Document, have
 	if err != nil {
 		return err
 	}
-	return checkAndSet(ctx, a, http.MethodPut, "/v1/config", casQuery(have), body, want)
+	return sendCASRequest(ctx, a, http.MethodPut, "/v1/config", casQueryParams(have), body, want)
 }
 
 func (e configEntryKind) Delete(ctx context.Context, a Agent, have Document) error {
-	return checkAndSet(ctx, a, http.MethodDelete, "/v1/config/"+e.kind+"/"+have.Name, casQuery(&have), nil, have)
+	return sendCASRequest(ctx, a, http.MethodDelete, "/v1/config/"+e.kind+"/"+have.Name, casQueryParams(&have), nil, have)
 }

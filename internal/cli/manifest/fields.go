@@ -56,28 +56,28 @@ func SpecFields(spec any) (reflect.Type, []Field) {
 // those that have their zero value.
 func encodeCanonical(spec any) json.RawMessage {
 	_, fields := SpecFields(spec)
-	return appendFields(nil, reflect.Indirect(reflect.ValueOf(spec)), fields)
+	return appendJSONObject(nil, reflect.Indirect(reflect.ValueOf(spec)), fields)
 }
 
-func appendFields(dst []byte, v reflect.Value, fields []Field) []byte {
+func appendJSONObject(dst []byte, v reflect.Value, fields []Field) []byte {
 	dst = append(dst, '{')
 	start := len(dst)
 	for _, f := range fields {
 		value := v.FieldByIndex(f.Index)
-		if f.Computed || isOmitted(value) {
+		if f.Computed || isEmptyField(value) {
 			continue
 		}
 		if len(dst) > start {
 			dst = append(dst, ',')
 		}
-		dst = append(appendScalar(dst, f.Name), ':')
-		dst = appendValue(dst, value)
+		dst = append(appendJSONScalar(dst, f.Name), ':')
+		dst = appendCanonicalJSON(dst, value)
 	}
 	return append(dst, '}')
 }
 
-// isOmitted reports whether a field is omitted from its object. A pointer to a zero value is not: it differs from nil.
-func isOmitted(v reflect.Value) bool {
+// isEmptyField reports whether a field is omitted from its object. A pointer to a zero value is not: it differs from nil.
+func isEmptyField(v reflect.Value) bool {
 	switch v.Kind() {
 	case reflect.Map, reflect.Slice:
 		return v.Len() == 0
@@ -85,31 +85,31 @@ func isOmitted(v reflect.Value) bool {
 		if v.Type() == reflect.TypeFor[time.Time]() {
 			return v.IsZero()
 		}
-		return !slices.ContainsFunc(FieldsOf(v.Type()), func(f Field) bool { return !f.Computed && !isOmitted(v.FieldByIndex(f.Index)) })
+		return !slices.ContainsFunc(FieldsOf(v.Type()), func(f Field) bool { return !f.Computed && !isEmptyField(v.FieldByIndex(f.Index)) })
 	default:
 		return v.IsZero()
 	}
 }
 
-func appendValue(dst []byte, v reflect.Value) []byte {
+func appendCanonicalJSON(dst []byte, v reflect.Value) []byte {
 	switch value := v.Interface().(type) {
 	case entry.Duration:
-		return appendScalar(dst, time.Duration(value).String())
+		return appendJSONScalar(dst, time.Duration(value).String())
 	case entry.Nanoseconds:
-		return appendScalar(dst, time.Duration(value).String())
+		return appendJSONScalar(dst, time.Duration(value).String())
 	case Duration:
-		return appendScalar(dst, time.Duration(value).String())
+		return appendJSONScalar(dst, time.Duration(value).String())
 	case time.Time, []byte:
-		return appendScalar(dst, value)
+		return appendJSONScalar(dst, value)
 	}
 	switch v.Kind() {
 	case reflect.Pointer, reflect.Interface:
 		if v.IsNil() {
 			return append(dst, "null"...)
 		}
-		return appendValue(dst, v.Elem())
+		return appendCanonicalJSON(dst, v.Elem())
 	case reflect.Struct:
-		return appendFields(dst, v, FieldsOf(v.Type()))
+		return appendJSONObject(dst, v, FieldsOf(v.Type()))
 	case reflect.Map:
 		dst = append(dst, '{')
 		keys := map[string]reflect.Value{}
@@ -120,8 +120,8 @@ func appendValue(dst []byte, v reflect.Value) []byte {
 			if i > 0 {
 				dst = append(dst, ',')
 			}
-			dst = append(appendScalar(dst, key), ':')
-			dst = appendValue(dst, keys[key])
+			dst = append(appendJSONScalar(dst, key), ':')
+			dst = appendCanonicalJSON(dst, keys[key])
 		}
 		return append(dst, '}')
 	case reflect.Slice:
@@ -130,16 +130,16 @@ func appendValue(dst []byte, v reflect.Value) []byte {
 			if i > 0 {
 				dst = append(dst, ',')
 			}
-			dst = appendValue(dst, v.Index(i))
+			dst = appendCanonicalJSON(dst, v.Index(i))
 		}
 		return append(dst, ']')
 	default:
-		return appendScalar(dst, v.Interface())
+		return appendJSONScalar(dst, v.Interface())
 	}
 }
 
-// appendScalar appends a string, number, bool, time or byte slice.
-func appendScalar(dst []byte, value any) []byte {
+// appendJSONScalar appends a string, number, bool, time or byte slice.
+func appendJSONScalar(dst []byte, value any) []byte {
 	text, err := iostreams.MarshalJSON(value, "", "")
 	if err != nil { // an infinite number, which Kind.Canonicalize rejects
 		return append(dst, "null"...)

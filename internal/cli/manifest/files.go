@@ -53,7 +53,7 @@ func ReadFiles(paths []string, stdin io.Reader) ([]Document, error) {
 			if err != nil {
 				return nil, fmt.Errorf("read standard input: %w", err)
 			}
-			r.readFile("standard input", data)
+			r.addDocumentsFromFile("standard input", data)
 			continue
 		}
 		files, err := findManifestFiles(path)
@@ -73,7 +73,7 @@ func ReadFiles(paths []string, stdin io.Reader) ([]Document, error) {
 			if err != nil {
 				return nil, err
 			}
-			r.readFile(file, data)
+			r.addDocumentsFromFile(file, data)
 		}
 	}
 	if len(r.problems) > 0 {
@@ -133,25 +133,25 @@ func (r *documentReader) addProblem(n *yaml.Node, format string, args ...any) {
 	r.problems = append(r.problems, Problem{at, fmt.Sprintf(format, args...)})
 }
 
-func (r *documentReader) readFile(name string, data []byte) {
+func (r *documentReader) addDocumentsFromFile(name string, data []byte) {
 	r.name, r.aliasCount = name, 0
-	values, err := parseFile(name, data)
+	values, err := parseYAMLOrJSON(name, data)
 	for _, v := range values {
 		if v.Kind == yaml.SequenceNode {
 			for _, element := range v.Content {
-				r.readDocument(element)
+				r.parseAndAddDocument(element)
 			}
 			continue
 		}
-		r.readDocument(v)
+		r.parseAndAddDocument(v)
 	}
 	if err != nil {
 		r.problems = append(r.problems, Problem{name, err.Error()})
 	}
 }
 
-// parseFile returns the values in a file as YAML nodes.
-func parseFile(name string, data []byte) ([]*yaml.Node, error) {
+// parseYAMLOrJSON returns the values in a file as YAML nodes.
+func parseYAMLOrJSON(name string, data []byte) ([]*yaml.Node, error) {
 	data = bytes.TrimPrefix(data, []byte("\ufeff"))
 	utf16 := bytes.HasPrefix(data, []byte("\xff\xfe")) || bytes.HasPrefix(data, []byte("\xfe\xff")) // UTF-16 is valid YAML
 	if valid := validUTF8PrefixLen(data); valid < len(data) && !utf16 {
@@ -162,7 +162,7 @@ func parseFile(name string, data []byte) ([]*yaml.Node, error) {
 	if first := bytes.TrimLeft(data, " \t\r\n"); extension != ".json" && (len(first) == 0 || first[0] != '{' && first[0] != '[') {
 		return parseYAML(data)
 	}
-	values, err := parseJSON(data)
+	values, err := parseJSONAsYAMLNodes(data)
 	if err == nil || extension == ".json" {
 		return values, err
 	}
@@ -201,9 +201,9 @@ func parseYAML(data []byte) (values []*yaml.Node, err error) {
 	}
 }
 
-// parseJSON returns the values in a file as YAML nodes with line numbers. The YAML parser cannot be used, because it
+// parseJSONAsYAMLNodes returns the values in a file as YAML nodes with line numbers. The YAML parser cannot be used, because it
 // rejects some valid JSON.
-func parseJSON(data []byte) (values []*yaml.Node, err error) {
+func parseJSONAsYAMLNodes(data []byte) (values []*yaml.Node, err error) {
 	d := json.NewDecoder(bytes.NewReader(data))
 	d.UseNumber()
 	lines := lineCounter{data: data}
@@ -285,7 +285,7 @@ func noEOF(err error) error {
 	return err
 }
 
-func (r *documentReader) readDocument(n *yaml.Node) {
+func (r *documentReader) parseAndAddDocument(n *yaml.Node) {
 	n = resolveAlias(n)
 	if n.Kind != yaml.MappingNode {
 		r.addProblem(n, "a document with kind, name and spec is required here")

@@ -124,7 +124,7 @@ func (k idKind) Write(ctx context.Context, a Agent, want Document, have *Documen
 		if err := k.checkUnchanged(ctx, a, *have); err != nil {
 			return err
 		}
-		return convertCASError(sendJSON(ctx, a, http.MethodPut, k.path+"/"+have.id, casQuery(have), body, nil), want)
+		return convertCASError(sendJSON(ctx, a, http.MethodPut, k.path+"/"+have.id, casQueryParams(have), body, nil), want)
 	}
 	err = sendJSON(ctx, a, k.createMethod, k.path, nil, body, nil) // agents reject this if the name is in use
 	if err != nil {
@@ -139,5 +139,5 @@ func (k idKind) Delete(ctx context.Context, a Agent, have Document) error {
 	if err := k.checkUnchanged(ctx, a, have); err != nil {
 		return err
 	}
-	return convertCASError(sendJSON(ctx, a, http.MethodDelete, k.path+"/"+have.id, casQuery(&have), nil, nil), have)
+	return convertCASError(sendJSON(ctx, a, http.MethodDelete, k.path+"/"+have.id, casQueryParams(&have), nil, nil), have)
 }

@@ -39,21 +39,21 @@ func (keyKind) Canonicalize(name string, spec json.RawMessage) (json.RawMessage,
 		return nil, err
 	}
 	switch {
-	case !isWritableKey(name):
+	case !isWritableKeyName(name):
 		return nil, errors.New("the name of a key must not be empty, begin with a slash or contain unprintable characters")
 	case k.Value != "" && len(k.Base64) > 0:
 		return nil, errors.New("Value and Base64 exclude each other: use Base64 only for a value that is not text") //nolint:staticcheck // field names
 	}
-	return keySpec(append([]byte(k.Value), k.Base64...), k.Flags), nil
+	return encodeKVSpec(append([]byte(k.Value), k.Base64...), k.Flags), nil
 }
 
-// isWritableKey reports whether clients can write the key, whose name is part of the URL.
-func isWritableKey(name string) bool {
+// isWritableKeyName reports whether clients can write the key, whose name is part of the URL.
+func isWritableKeyName(name string) bool {
 	return name != "" && name[0] != '/' && !strings.ContainsFunc(name, func(r rune) bool { return r == utf8.RuneError || !unicode.IsPrint(r) })
 }
 
-// keySpec returns the canonical form of a key.
-func keySpec(value []byte, flags uint64) json.RawMessage {
+// encodeKVSpec returns the canonical form of a key.
+func encodeKVSpec(value []byte, flags uint64) json.RawMessage {
 	k := Key{Flags: flags}
 	if isText(value) {
 		k.Value = string(value)
@@ -81,7 +81,7 @@ type keyJSON struct {
 }
 
 func (k keyJSON) toDocument() Document {
-	return Document{Kind: KindKey, Name: k.Key, Spec: keySpec(k.Value, k.Flags), Index: k.ModifyIndex}
+	return Document{Kind: KindKey, Name: k.Key, Spec: encodeKVSpec(k.Value, k.Flags), Index: k.ModifyIndex}
 }
 
 func (k keyKind) List(ctx context.Context, a Agent) (found []Document, omitted []Omitted, err error) {
@@ -97,7 +97,7 @@ func (k keyKind) List(ctx context.Context, a Agent) (found []Document, omitted [
 			reason = "a session holds it as a lock"
 		case key.Expires != 0:
 			reason = "it expires"
-		case !isWritableKey(key.Key):
+		case !isWritableKeyName(key.Key):
 			reason = "clients cannot write a key with this name one by one"
 		}
 		if reason == "" {
@@ -115,7 +115,7 @@ func (keyKind) Read(ctx context.Context, a Agent, names []string) ([]Document, e
 			return readKeyInTxn(ctx, a, name)
 		}
 		var found []keyJSON
-		if ok, err := getJSON(ctx, a, "/v1/kv/"+name, &found); !ok || len(found) == 0 {
+		if ok, err := getJSONIfExists(ctx, a, "/v1/kv/"+name, &found); !ok || len(found) == 0 {
 			return nil, err
 		}
 		d := found[0].toDocument()
@@ -132,16 +132,16 @@ func (keyKind) Write(ctx context.Context, a Agent, want Document, have *Document
 	if NeedsTransaction(want.Name) {
 		return changeKeyInTxn(ctx, a, "cas", map[string]any{"Value": value, "Flags": k.Flags}, want, have)
 	}
-	query := casQuery(have)
+	query := casQueryParams(have)
 	query.Set("flags", strconv.FormatUint(k.Flags, 10))
-	return checkAndSet(ctx, a, http.MethodPut, "/v1/kv/"+want.Name, query, value, want)
+	return sendCASRequest(ctx, a, http.MethodPut, "/v1/kv/"+want.Name, query, value, want)
 }
 
 func (keyKind) Delete(ctx context.Context, a Agent, have Document) error {
 	if NeedsTransaction(have.Name) {
 		return changeKeyInTxn(ctx, a, "delete-cas", map[string]any{}, have, &have)
 	}
-	return checkAndSet(ctx, a, http.MethodDelete, "/v1/kv/"+have.Name, casQuery(&have), nil, have)
+	return sendCASRequest(ctx, a, http.MethodDelete, "/v1/kv/"+have.Name, casQueryParams(&have), nil, have)
 }
 
 // NeedsTransaction reports whether a key can be read and written only in a transaction. Consul agents clean request
@@ -152,7 +152,7 @@ func NeedsTransaction(name string) bool {
 
 const pathTransaction = "/v1/txn"
 
-func newKVTxn(verb, name string, members map[string]any) any {
+func newSingleOpKVTxn(verb, name string, members map[string]any) any {
 	members["Verb"], members["Key"] = verb, name
 	return []any{map[string]any{"KV": members}}
 }
@@ -161,7 +161,7 @@ func newKVTxn(verb, name string, members map[string]any) any {
 func readKeyInTxn(ctx context.Context, a Agent, name string) (*Document, error) {
 	var found struct{ Results []struct{ KV keyJSON } }
 	// The verb get would fail for a missing key.
-	if err := sendJSON(ctx, a, http.MethodPut, pathTransaction, nil, newKVTxn("get-tree", name, map[string]any{}), &found); err != nil {
+	if err := sendJSON(ctx, a, http.MethodPut, pathTransaction, nil, newSingleOpKVTxn("get-tree", name, map[string]any{}), &found); err != nil {
 		return nil, err
 	}
 	for _, r := range found.Results {
@@ -178,5 +178,5 @@ func changeKeyInTxn(ctx context.Context, a Agent, verb string, members map[strin
 	if have != nil {
 		members["Index"] = have.Index
 	}
-	return convertCASError(sendJSON(ctx, a, http.MethodPut, pathTransaction, nil, newKVTxn(verb, d.Name, members), nil), d)
+	return convertCASError(sendJSON(ctx, a, http.MethodPut, pathTransaction, nil, newSingleOpKVTxn(verb, d.Name, members), nil), d)
 }

@@ -18,13 +18,13 @@ const (
 
 // Kinds returns one value per kind. Objects refer only to those of their own kind and of kinds before it.
 func Kinds() []Kind {
-	kinds := []Kind{keyKind{}, newPolicyKind(), newRoleKind(), authMethodKind{}}
+	kinds := []Kind{keyKind{}, newACLPolicyKind(), newACLRoleKind(), authMethodKind{}}
 	for _, kind := range entry.Kinds() {
 		if kind != entry.KindBoundAPIGateway { // the servers write it
 			kinds = append(kinds, configEntryKind{kind})
 		}
 	}
-	return append(kinds, newQueryKind(), externalNodeKind{})
+	return append(kinds, newPreparedQueryKind(), externalNodeKind{})
 }
 
 // FindKind returns the kind with a name, or nil.

@@ -21,8 +21,8 @@ const RecordPrefix = "ctl/apply/"
 // MigrationPrefix is the prefix of the keys in which a migration records what it has copied.
 const MigrationPrefix = "ctl/migrate/"
 
-// isRecord reports whether a document is the record of a label or of a migration.
-func isRecord(d Document) bool {
+// isBookkeepingKey reports whether a document is the record of a label or of a migration.
+func isBookkeepingKey(d Document) bool {
 	return d.Kind == KindKey && (strings.HasPrefix(d.Name, RecordPrefix) || strings.HasPrefix(d.Name, MigrationPrefix))
 }
 
@@ -46,7 +46,7 @@ func ListLabeled(ctx context.Context, a Agent, label string) (own, shared []Docu
 	var recorded []Document
 	others := map[objectID]bool{}
 	for _, r := range records {
-		list, err := parseRecord(r)
+		list, err := parseLabelRecord(r)
 		if err != nil {
 			return nil, nil, err
 		}
@@ -82,9 +82,9 @@ func (a unfilteredAgent) Do(ctx context.Context, method, path string, query url.
 	return resp, err
 }
 
-// parseRecord returns the objects in the record of a label. It is a JSON object with the names of each kind, so that the
+// parseLabelRecord returns the objects in the record of a label. It is a JSON object with the names of each kind, so that the
 // names of many thousand objects fit into the value of a key.
-func parseRecord(record Document) ([]Document, error) {
+func parseLabelRecord(record Document) ([]Document, error) {
 	var k Key
 	var names map[string][]string
 	err := json.Unmarshal(record.Spec, &k)
@@ -103,13 +103,13 @@ func parseRecord(record Document) ([]Document, error) {
 	return recorded, nil
 }
 
-// readRecord returns the record of a label, or nil, and its content.
-func readRecord(ctx context.Context, a Agent, label string) (*Document, []Document, error) {
+// readLabelRecord returns the record of a label, or nil, and its content.
+func readLabelRecord(ctx context.Context, a Agent, label string) (*Document, []Document, error) {
 	found, err := keyKind{}.Read(ctx, a, []string{RecordPrefix + label})
 	if err != nil || len(found) == 0 {
 		return nil, nil, err
 	}
-	recorded, err := parseRecord(found[0])
+	recorded, err := parseLabelRecord(found[0])
 	return &found[0], recorded, err
 }
 
@@ -117,7 +117,7 @@ func readRecord(ctx context.Context, a Agent, label string) (*Document, []Docume
 // not among them. Several clients may do so at the same time.
 func Relabel(ctx context.Context, a Agent, label string, added, removed []Document) ([]Document, error) {
 	for {
-		record, recorded, err := readRecord(ctx, a, label)
+		record, recorded, err := readLabelRecord(ctx, a, label)
 		if err != nil {
 			return nil, err
 		}
@@ -139,7 +139,7 @@ func Relabel(ctx context.Context, a Agent, label string, added, removed []Docume
 		if err != nil {
 			return nil, err
 		}
-		want := Document{Kind: KindKey, Name: RecordPrefix + label, Spec: keySpec(text, 0)}
+		want := Document{Kind: KindKey, Name: RecordPrefix + label, Spec: encodeKVSpec(text, 0)}
 		if record != nil && string(record.Spec) == string(want.Spec) {
 			return nil, nil
 		}

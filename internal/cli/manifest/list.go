@@ -20,7 +20,7 @@ func List(ctx context.Context, a Agent, kinds []string, prefix string) (found []
 		if err != nil {
 			return nil, nil, err
 		}
-		found = append(found, slices.DeleteFunc(documents, func(d Document) bool { return !strings.HasPrefix(d.Name, prefix) || isRecord(d) })...)
+		found = append(found, slices.DeleteFunc(documents, func(d Document) bool { return !strings.HasPrefix(d.Name, prefix) || isBookkeepingKey(d) })...)
 		omitted = append(omitted, slices.DeleteFunc(left, func(o Omitted) bool { return !strings.HasPrefix(o.Name, prefix) })...)
 	}
 	return found, omitted, nil

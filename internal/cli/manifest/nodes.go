@@ -65,7 +65,7 @@ func (externalNodeKind) Canonicalize(_ string, spec json.RawMessage) (json.RawMe
 	if err := decodeStrict(spec, &n); err != nil {
 		return nil, err
 	}
-	err := n.normalize()
+	err := n.normalizeAndValidate()
 	return encodeCanonical(n), err
 }
 
@@ -75,7 +75,7 @@ func (externalNodeKind) readNode(ctx context.Context, a Agent, name string) (*ca
 		Node     *nodeJSON
 		Services map[string]serviceJSON
 	}
-	if ok, err := getJSON(ctx, a, "/v1/catalog/node/"+name, &found); !ok || found == nil || found.Node == nil {
+	if ok, err := getJSONIfExists(ctx, a, "/v1/catalog/node/"+name, &found); !ok || found == nil || found.Node == nil {
 		return nil, err
 	}
 	var checks []checkJSON
@@ -103,7 +103,7 @@ func (externalNodeKind) readNode(ctx context.Context, a Agent, name string) (*ca
 		s.Checks = checksByService[s.ID]
 		r.spec.Services = append(r.spec.Services, s.ExternalService)
 	}
-	if err := r.spec.normalize(); err != nil {
+	if err := r.spec.normalizeAndValidate(); err != nil {
 		r.omitReason = "it breaks the rules of documents: " + err.Error()
 	}
 	return r, nil
@@ -151,10 +151,10 @@ func (k externalNodeKind) Read(ctx context.Context, a Agent, names []string) ([]
 	})
 }
 
-// applyTxn atomically applies the operations returned for the node's current state. It fails with failure.Conflict if
+// applyTxnIfUnchanged atomically applies the operations returned for the node's current state. It fails with failure.Conflict if
 // the node no longer matches have. Each operation is a check-and-set, which is retried if only a check's status has
 // changed.
-func (k externalNodeKind) applyTxn(ctx context.Context, a Agent, d Document, have *Document, operations func(*catalogNode) []any) error {
+func (k externalNodeKind) applyTxnIfUnchanged(ctx context.Context, a Agent, d Document, have *Document, operations func(*catalogNode) []any) error {
 	var rejected error
 	for range maxAttempts {
 		current, err := k.readNode(ctx, a, d.Name)
@@ -181,22 +181,22 @@ func (k externalNodeKind) Write(ctx context.Context, a Agent, want Document, hav
 	if err := decodeStrict(want.Spec, &n); err != nil {
 		return err
 	}
-	if err := n.normalize(); err != nil {
+	if err := n.normalizeAndValidate(); err != nil {
 		return err
 	}
-	return k.applyTxn(ctx, a, want, have, func(current *catalogNode) []any {
+	return k.applyTxnIfUnchanged(ctx, a, want, have, func(current *catalogNode) []any {
 		node := nodeJSON{current.ID, want.Name, n.Address, n.TaggedAddresses, n.Meta, n.Locality, current.ModifyIndex}
 		ops := []any{newTxnOp("Node", "cas", "", node)}
 		services, checks := n.servicesByID(), n.checksByID()
 		oldServices, oldChecks := current.spec.servicesByID(), current.spec.checksByID()
 		for _, id := range slices.Sorted(maps.Keys(services)) {
 			if s := services[id]; !equalSpecs(s, oldServices[id]) {
-				ops = append(ops, newTxnOp("Service", "cas", want.Name, s.toRequest(current.services[id].ModifyIndex)))
+				ops = append(ops, newTxnOp("Service", "cas", want.Name, s.toTxnService(current.services[id].ModifyIndex)))
 			}
 		}
 		for _, id := range slices.Sorted(maps.Keys(checks)) {
 			if c := checks[id]; !equalSpecs(c, oldChecks[id]) {
-				ops = append(ops, newTxnOp("Check", "cas", "", c.toRequest(want.Name, current.checks[id])))
+				ops = append(ops, newTxnOp("Check", "cas", "", c.toTxnCheck(want.Name, current.checks[id])))
 			}
 		}
 		for _, id := range slices.Sorted(maps.Keys(oldChecks)) {
@@ -215,7 +215,7 @@ func (k externalNodeKind) Write(ctx context.Context, a Agent, want Document, hav
 }
 
 func (k externalNodeKind) Delete(ctx context.Context, a Agent, have Document) error {
-	return k.applyTxn(ctx, a, have, &have, func(current *catalogNode) []any {
+	return k.applyTxnIfUnchanged(ctx, a, have, &have, func(current *catalogNode) []any {
 		return []any{newTxnOp("Node", "delete-cas", "", nodeJSON{ID: current.ID, Node: current.Node, Address: current.Address, ModifyIndex: current.ModifyIndex})}
 	})
 }
@@ -229,27 +229,27 @@ func newTxnOp(kind, verb, node string, object any) any {
 	return map[string]any{kind: o}
 }
 
-// toRequest returns the service in request form, with explicit weights, because agents do not default them.
-func (s ExternalService) toRequest(index uint64) any {
+// toTxnService returns the service in request form, with explicit weights, because agents do not default them.
+func (s ExternalService) toTxnService(modifyIndex uint64) any {
 	if s.Weights == (api.Weights{}) {
 		s.Weights = api.Weights{Passing: 1, Warning: 1}
 	}
-	return withMembers(s, map[string]any{"ModifyIndex": index})
+	return withExtraJSONFields(s, map[string]any{"ModifyIndex": modifyIndex})
 }
 
-// toRequest returns the check in request form. It keeps the status and output set by an external monitor.
-func (c ownedCheck) toRequest(node string, current checkJSON) any {
+// toTxnCheck returns the check in request form. It keeps the status and output set by an external monitor.
+func (c ownedCheck) toTxnCheck(node string, current checkJSON) any {
 	if c.Status == "" {
 		c.Status = current.Status
 	}
 	if c.Status == "" {
 		c.Status = api.Critical
 	}
-	return withMembers(c, map[string]any{"Node": node, "Output": current.Output, "ModifyIndex": current.ModifyIndex})
+	return withExtraJSONFields(c, map[string]any{"Node": node, "Output": current.Output, "ModifyIndex": current.ModifyIndex})
 }
 
-// withMembers returns the JSON object of a spec with more members.
-func withMembers(spec any, more map[string]any) any {
+// withExtraJSONFields returns the JSON object of a spec with more members.
+func withExtraJSONFields(spec any, more map[string]any) any {
 	members, err := decodeObject(encodeCanonical(spec))
 	if err != nil {
 		panic("manifest: " + err.Error()) // encodeCanonical returns an object

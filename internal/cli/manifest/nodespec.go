@@ -97,12 +97,12 @@ func (d *Duration) UnmarshalJSON(b []byte) error {
 
 var checkStatuses = []string{api.Passing, api.Warning, api.Critical}
 
-// normalize sets defaults, sorts the lists, whose order is insignificant, and validates the node.
-func (n *ExternalNode) normalize() error {
+// normalizeAndValidate sets defaults, sorts the lists, whose order is insignificant, and validates the node.
+func (n *ExternalNode) normalizeAndValidate() error {
 	if n.Address == "" {
 		return errors.New("Address is missing") //nolint:staticcheck // a field name
 	}
-	if err := normalizeChecks(n.Checks); err != nil {
+	if err := normalizeAndValidateChecks(n.Checks); err != nil {
 		return err
 	}
 	for i := range n.Services {
@@ -114,7 +114,7 @@ func (n *ExternalNode) normalize() error {
 		if s.Weights == (api.Weights{Passing: 1, Warning: 1}) {
 			s.Weights = api.Weights{}
 		}
-		if err := normalizeChecks(s.Checks); err != nil {
+		if err := normalizeAndValidateChecks(s.Checks); err != nil {
 			return err
 		}
 	}
@@ -136,7 +136,7 @@ func (n *ExternalNode) normalize() error {
 	return nil
 }
 
-func normalizeChecks(checks []ExternalCheck) error {
+func normalizeAndValidateChecks(checks []ExternalCheck) error {
 	for i := range checks {
 		c := &checks[i]
 		defined := !isEmptySpec(c.Definition)

@@ -78,7 +78,7 @@ type QueryDNS struct {
 
 const pathQuery = "/v1/query"
 
-func newQueryKind() Kind {
+func newPreparedQueryKind() Kind {
 	type response struct {
 		ID, Name, Session string
 		ModifyIndex       uint64
@@ -86,7 +86,7 @@ func newQueryKind() Kind {
 	}
 	read := func(ctx context.Context, a Agent, path string) ([]clusterObject, error) {
 		var list []response
-		if ok, err := getJSON(ctx, a, path, &list); !ok {
+		if ok, err := getJSONIfExists(ctx, a, path, &list); !ok {
 			return nil, err
 		}
 		all := make([]clusterObject, len(list))

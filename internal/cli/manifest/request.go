@@ -43,8 +43,8 @@ func NewClient(a Agent) *client.HTTPClient {
 	})
 }
 
-// getJSON reads an object. found is false if the agent responds that it does not exist.
-func getJSON(ctx context.Context, a Agent, path string, out any) (found bool, err error) {
+// getJSONIfExists reads an object. found is false if the agent responds that it does not exist.
+func getJSONIfExists(ctx context.Context, a Agent, path string, out any) (found bool, err error) {
 	err = sendJSON(ctx, a, http.MethodGet, path, nil, nil, out)
 	if isNotFound(err) {
 		return false, nil
@@ -74,8 +74,8 @@ func convertCASError(err error, d Document) error {
 	return err
 }
 
-// casQuery returns the parameters of a write that requires the ModifyIndex of have; nil requires that there is no object.
-func casQuery(have *Document) url.Values {
+// casQueryParams returns the parameters of a write that requires the ModifyIndex of have; nil requires that there is no object.
+func casQueryParams(have *Document) url.Values {
 	index := uint64(0)
 	if have != nil {
 		index = have.Index
@@ -110,9 +110,9 @@ func mapConcurrently[E, T any](ctx context.Context, list []E, read func(context.
 	return all, nil
 }
 
-// checkAndSet sends a write to which the agent responds true, or false if the object's index differs from the one in
+// sendCASRequest sends a write to which the agent responds true, or false if the object's index differs from the one in
 // query.
-func checkAndSet(ctx context.Context, a Agent, method, path string, query url.Values, body any, d Document) error {
+func sendCASRequest(ctx context.Context, a Agent, method, path string, query url.Values, body any, d Document) error {
 	var done bool
 	if err := sendJSON(ctx, a, method, path, query, body, &done); err != nil {
 		return err

@@ -20,9 +20,9 @@ type comparison struct {
 	records map[uint64]copyRecord // journal records of the changes
 }
 
-// markForRecompare makes the next pass compare the object again. exists is true if the old cluster has it.
-func (c *comparison) markForRecompare(id string, exists bool) {
-	if exists {
+// markForRecompare makes the next pass compare the object again.
+func (c *comparison) markForRecompare(id string, existsInSource bool) {
+	if existsInSource {
 		delete(c.seen, id)
 	} else {
 		c.seen[id] = 0
@@ -48,28 +48,28 @@ type decision struct {
 	reason string // why it is skipped, or ""; not needed for an object changed only in the new cluster
 }
 
-// decideChange decides whether to copy an object. from and to are the hashes of its specs in the old and new cluster,
-// or 0 if it does not exist there; c is the record of the last copy, if known.
-func decideChange(from, to uint64, c copyRecord, known bool) decision {
+// decideChange decides whether to copy an object. sourceHash and targetHash are the hashes of its specs in the old and
+// new cluster, or 0 if it does not exist there.
+func decideChange(sourceHash, targetHash uint64, lastCopy copyRecord, hasLastCopy bool) decision {
 	switch {
-	case from == to:
+	case sourceHash == targetHash:
 		return decision{}
-	case known && (to == c.before || to == c.after), !known && to == 0:
+	case hasLastCopy && (targetHash == lastCopy.before || targetHash == lastCopy.after), !hasLastCopy && targetHash == 0:
 		return decision{change: true} // no other client has changed the copy
-	case !known && from == 0, known && from == c.after:
+	case !hasLastCopy && sourceHash == 0, hasLastCopy && sourceHash == lastCopy.after:
 		return decision{} // only the new cluster has it, or has changed it
-	case !known:
+	case !hasLastCopy:
 		return decision{reason: reasonNameConflict}
-	case from == 0:
+	case sourceHash == 0:
 		return decision{reason: reasonDeleted}
 	default:
 		return decision{reason: reasonChangedInBoth}
 	}
 }
 
-// compareGroup returns the changes that a group needs. After the first pass, it reads only the objects that changed in
+// diffObjectGroup returns the changes that a group needs. After the first pass, it reads only the objects that changed in
 // the old cluster.
-func (m *Migration) compareGroup(ctx context.Context, p *objectGroup) (*comparison, error) {
+func (m *Migration) diffObjectGroup(ctx context.Context, p *objectGroup) (*comparison, error) {
 	source, omitted, err := p.list(ctx, m.From)
 	if err != nil {
 		return nil, fmt.Errorf("read the old cluster: %w", err)
@@ -84,7 +84,7 @@ func (m *Migration) compareGroup(ctx context.Context, p *objectGroup) (*comparis
 		id := objectKey(d.Kind, d.Name)
 		if err := d.CheckEnforced(); err != nil { // checked here so that a plan shows it too
 			skipped[id] = true
-			m.reportSkipped(Fail, d.Kind, d.Name, err.Error())
+			m.reportSkippedOnce(Fail, d.Kind, d.Name, err.Error())
 			continue
 		}
 		wanted[id], c.seen[id], kinds[d.Kind] = d, nonzeroHash(d.Spec), true
@@ -94,7 +94,7 @@ func (m *Migration) compareGroup(ctx context.Context, p *objectGroup) (*comparis
 	}
 	for _, o := range omitted {
 		skipped[objectKey(o.Kind, o.Name)] = true
-		m.reportSkipped(Leave, o.Kind, o.Name, o.Reason)
+		m.reportSkippedOnce(Leave, o.Kind, o.Name, o.Reason)
 	}
 	for id := range p.seen {
 		if _, exists := c.seen[id]; !exists {
@@ -124,7 +124,7 @@ func (m *Migration) compareGroup(ctx context.Context, p *objectGroup) (*comparis
 	}
 	for _, o := range irreplaceable {
 		if id := objectKey(o.Kind, o.Name); wanted[id] != nil {
-			m.reportSkipped(Leave, o.Kind, o.Name, reasonNameConflict+", which cannot be replaced: "+o.Reason)
+			m.reportSkippedOnce(Leave, o.Kind, o.Name, reasonNameConflict+", which cannot be replaced: "+o.Reason)
 			delete(wanted, id)
 			skipped[id] = true
 		}
@@ -186,7 +186,7 @@ func (m *Migration) compareGroup(ctx context.Context, p *objectGroup) (*comparis
 			add(w, h)
 			c.records[nonzeroHash(id)] = copyRecord{to, from}
 		case d.reason != "":
-			m.reportSkipped(Leave, title.Kind, title.Name, d.reason)
+			m.reportSkippedOnce(Leave, title.Kind, title.Name, d.reason)
 			c.markForRecompare(id, w != nil)
 		case from == to && last != copyRecord{from, from}: // a copy by other means, or an interrupted one
 			c.records[nonzeroHash(id)] = copyRecord{to, from}
@@ -206,11 +206,11 @@ func (m *Migration) compareGroup(ctx context.Context, p *objectGroup) (*comparis
 	return c, nil
 }
 
-// syncGroup runs one pass that compares and copies a group.
-func (m *Migration) syncGroup(ctx context.Context, p *objectGroup) error {
+// syncObjectGroup runs one pass that compares and copies a group.
+func (m *Migration) syncObjectGroup(ctx context.Context, p *objectGroup) error {
 	m.syncMu.Lock()
 	defer m.syncMu.Unlock()
-	c, err := m.compareGroup(ctx, p)
+	c, err := m.diffObjectGroup(ctx, p)
 	if err != nil {
 		return err
 	}
@@ -247,7 +247,7 @@ func (m *Migration) applyChanges(ctx context.Context, c *comparison) (records ma
 			return
 		}
 		c.markForRecompare(id, change.Want != nil)
-		m.reportSkipped(Fail, d.Kind, d.Name, err.Error())
+		m.reportSkippedOnce(Fail, d.Kind, d.Name, err.Error())
 	}
 	var objects, keys, tokens []manifest.Change
 	for _, change := range c.changes {
@@ -260,7 +260,7 @@ func (m *Migration) applyChanges(ctx context.Context, c *comparison) (records ma
 			objects = append(objects, change)
 		}
 	}
-	if keys, err = writeKeys(ctx, m.To, keys, done); err != nil {
+	if keys, err = applyKeyChangesBatched(ctx, m.To, keys, done); err != nil {
 		return nil, err
 	}
 	if err := manifest.Apply(ctx, m.To, append(objects, keys...), done); err != nil {

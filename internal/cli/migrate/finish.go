@@ -30,12 +30,12 @@ func MirroredNodes(ctx context.Context, to manifest.Agent) ([]string, error) {
 // nodes. A process that is running Sync stops.
 func Finish(ctx context.Context, to manifest.Agent) (int, error) {
 	to = retryingAgent{to}
-	if err := (&journal{to: to}).acquire(ctx); err != nil {
+	if err := (&journal{to: to}).takeOverAndLoad(ctx); err != nil {
 		return 0, err
 	}
 	n, err := deleteMirroredNodes(ctx, to, originOld)
 	if err == nil {
-		err = (&journal{to: to}).deleteAllKeys(ctx)
+		err = (&journal{to: to}).deleteJournalKeys(ctx)
 	}
 	return n, err
 }
@@ -54,7 +54,7 @@ func deleteMirroredNodes(ctx context.Context, a manifest.Agent, origin string) (
 	group.SetLimit(maxConcurrency)
 	for _, d := range slices.Collect(maps.Values(found)) {
 		group.Go(func() error {
-			if err := writeNode(reqCtx, a, manifest.Change{Have: &d}); err != nil {
+			if err := applyExternalNodeChange(reqCtx, a, manifest.Change{Have: &d}); err != nil {
 				return fmt.Errorf("delete the copy %s: %w", d.Name, err)
 			}
 			return nil

@@ -30,7 +30,7 @@ type checkJSON struct {
 	Definition json.RawMessage `json:",omitempty"`
 }
 
-func (s *checkJSON) checkKey() string { return s.Node + " " + s.CheckID }
+func (s *checkJSON) nodeAndCheckID() string { return s.Node + " " + s.CheckID }
 
 // hasDefinition reports whether an external monitor runs the check.
 func (s *checkJSON) hasDefinition() bool {
@@ -38,7 +38,7 @@ func (s *checkJSON) hasDefinition() bool {
 	return json.Unmarshal(s.Definition, &definition) == nil && len(definition) > 0
 }
 
-func (h *healthCopier) copyStatuses(ctx context.Context) error {
+func (h *healthCopier) copyExternalCheckStatuses(ctx context.Context) error {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	source, err := listExternalChecks(ctx, h.from)
@@ -91,7 +91,7 @@ func listExternalChecks(ctx context.Context, a manifest.Agent) (map[string]*chec
 	found := map[string]*checkJSON{}
 	for _, s := range all {
 		if !members[s.Node] && s.hasDefinition() {
-			found[s.checkKey()] = s
+			found[s.nodeAndCheckID()] = s
 		}
 	}
 	return found, nil

@@ -81,8 +81,8 @@ func applyKVTxn(ctx context.Context, a manifest.Agent, operations ...keyOperatio
 	return out.Results[len(out.Results)-1].KV.ModifyIndex, nil
 }
 
-// acquire makes this process the owner of the journal.
-func (j *journal) acquire(ctx context.Context) (err error) {
+// takeOverAndLoad makes this process the owner of the journal.
+func (j *journal) takeOverAndLoad(ctx context.Context) (err error) {
 	host, err := os.Hostname()
 	if err != nil {
 		host = "a machine without a name"
@@ -178,7 +178,7 @@ func (j *journal) takeoverError(ctx context.Context) error {
 func (j *journal) waitForTakeover(ctx context.Context) error {
 	fetch := func(ctx context.Context, index uint64) (bool, uint64, error) {
 		var keys []struct{ ModifyIndex uint64 }
-		index, err := getBlocking(ctx, j.to, "/v1/kv/"+processKey, nil, index, &keys)
+		index, err := getJSONBlocking(ctx, j.to, "/v1/kv/"+processKey, nil, index, &keys)
 		return len(keys) == 0 || keys[0].ModifyIndex != j.lockIndex, index, err
 	}
 	for lost, err := range client.Watch(ctx, j.lockIndex, backoff.New(minBackoff, maxBackoff), fetch) {
@@ -189,8 +189,8 @@ func (j *journal) waitForTakeover(ctx context.Context) error {
 	return nil
 }
 
-// deleteAllKeys deletes the journal.
-func (j *journal) deleteAllKeys(ctx context.Context) error {
+// deleteJournalKeys deletes the journal.
+func (j *journal) deleteJournalKeys(ctx context.Context) error {
 	_, err := sendJSON(ctx, j.to, http.MethodDelete, "/v1/kv/"+journalPrefix, url.Values{"recurse": {""}}, nil, nil)
 	return err
 }

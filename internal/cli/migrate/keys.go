@@ -54,10 +54,10 @@ func listKeys(ctx context.Context, a manifest.Agent) (found []manifest.Document,
 		found = append(found, manifest.Document{Kind: manifest.KindKey, Name: k.Key, Spec: spec, Index: k.ModifyIndex})
 		return nil
 	}
-	if err := streamList(ctx, a, "/v1/kv/", url.Values{"recurse": {""}}, add); err != nil {
+	if err := streamJSONArray(ctx, a, "/v1/kv/", url.Values{"recurse": {""}}, add); err != nil {
 		return nil, nil, err
 	}
-	return found, append(omitted, snapshotOmissions(a, manifest.KindKey)...), nil
+	return found, append(omitted, omittedSnapshotObjects(a, manifest.KindKey)...), nil
 }
 
 func readKeys(ctx context.Context, a manifest.Agent, names []string) ([]manifest.Document, error) {
@@ -70,9 +70,9 @@ const (
 	maxKeysBytes = 200 << 10 // total size of the specs
 )
 
-// writeKeys creates, updates and deletes keys in batches and calls done for those that succeeded. It returns the
+// applyKeyChangesBatched creates, updates and deletes keys in batches and calls done for those that succeeded. It returns the
 // others, such as keys that another client has changed, unless only a transaction can write them.
-func writeKeys(ctx context.Context, to manifest.Agent, changes []manifest.Change, done func(manifest.Change, error)) (others []manifest.Change, err error) {
+func applyKeyChangesBatched(ctx context.Context, to manifest.Agent, changes []manifest.Change, done func(manifest.Change, error)) (unapplied []manifest.Change, err error) {
 	var mu sync.Mutex // held during calls of done, and guards others
 	group, reqCtx := errgroup.WithContext(ctx)
 	group.SetLimit(maxConcurrency)
@@ -85,14 +85,14 @@ func writeKeys(ctx context.Context, to manifest.Agent, changes []manifest.Change
 		batch := changes[:n]
 		changes = changes[n:]
 		group.Go(func() error {
-			err := writeBatch(reqCtx, to, batch)
+			err := applyKeyChangesAtomically(reqCtx, to, batch)
 			if err != nil && client.StatusCode(err) == 0 {
 				return err // no response
 			}
 			for i, change := range batch {
 				reason := err
 				if err != nil && manifest.NeedsTransaction(change.Document().Name) {
-					reason = writeBatch(reqCtx, to, batch[i:i+1])
+					reason = applyKeyChangesAtomically(reqCtx, to, batch[i:i+1])
 					if client.StatusCode(reason) == http.StatusConflict {
 						reason = failure.New(failure.Conflict, "it was changed by another client in the meantime, and was not overwritten")
 					}
@@ -101,18 +101,18 @@ func writeKeys(ctx context.Context, to manifest.Agent, changes []manifest.Change
 				if reason == nil || manifest.NeedsTransaction(change.Document().Name) {
 					done(change, reason)
 				} else {
-					others = append(others, change)
+					unapplied = append(unapplied, change)
 				}
 				mu.Unlock()
 			}
 			return nil
 		})
 	}
-	return others, group.Wait()
+	return unapplied, group.Wait()
 }
 
-// writeBatch applies key changes atomically.
-func writeBatch(ctx context.Context, to manifest.Agent, changes []manifest.Change) error {
+// applyKeyChangesAtomically applies key changes atomically.
+func applyKeyChangesAtomically(ctx context.Context, to manifest.Agent, changes []manifest.Change) error {
 	operations := make([]keyOperation, len(changes))
 	for i, c := range changes {
 		o := keyOperation{Verb: "cas", Key: c.Document().Name}

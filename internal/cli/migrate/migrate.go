@@ -84,21 +84,21 @@ func New(ctx context.Context, c Config) (*Migration, error) {
 		Config:   c,
 		journal:  j,
 		keys:     &objectGroup{list: listKeys, read: readKeys},
-		objects:  &objectGroup{list: listObjects},
+		objects:  &objectGroup{list: listNonKVObjects},
 		health:   healthCopier{from: c.From, to: c.To},
 		additive: additive,
 		reported: map[string]string{},
 	}, j.load(ctx)
 }
 
-// groups returns the object groups in copy order.
-func (m *Migration) groups() []*objectGroup { return []*objectGroup{m.objects, m.keys} }
+// objectGroups returns the object groups in copy order.
+func (m *Migration) objectGroups() []*objectGroup { return []*objectGroup{m.objects, m.keys} }
 
 // Plan compares the clusters and returns the changes that Copy would make. It reports the objects that Copy would skip.
 func (m *Migration) Plan(ctx context.Context) ([]manifest.Change, error) {
 	var all []manifest.Change
-	for _, p := range m.groups() {
-		c, err := m.compareGroup(ctx, p)
+	for _, p := range m.objectGroups() {
+		c, err := m.diffObjectGroup(ctx, p)
 		if err != nil {
 			return nil, err
 		}
@@ -110,15 +110,15 @@ func (m *Migration) Plan(ctx context.Context) ([]manifest.Change, error) {
 // Copy makes the new cluster match the old one. Rejected objects do not block the others. Any other process that is
 // copying to the same cluster stops.
 func (m *Migration) Copy(ctx context.Context) error {
-	if err := m.journal.acquire(ctx); err != nil {
+	if err := m.journal.takeOverAndLoad(ctx); err != nil {
 		return err
 	}
-	for _, p := range m.groups() {
-		if err := m.syncGroup(ctx, p); err != nil {
+	for _, p := range m.objectGroups() {
+		if err := m.syncObjectGroup(ctx, p); err != nil {
 			return err
 		}
 	}
-	return m.health.copyStatuses(ctx)
+	return m.health.copyExternalCheckStatuses(ctx)
 }
 
 func (m *Migration) reportEvent(e Event) {
@@ -127,8 +127,8 @@ func (m *Migration) reportEvent(e Event) {
 	m.Report(e)
 }
 
-// reportSkipped reports a skipped or rejected object, unless the same reason was already reported.
-func (m *Migration) reportSkipped(action, kind, name, reason string) {
+// reportSkippedOnce reports a skipped or rejected object, unless the same reason was already reported.
+func (m *Migration) reportSkippedOnce(action, kind, name, reason string) {
 	id := objectKey(kind, name)
 	if m.reported[id] != reason {
 		m.reported[id] = reason

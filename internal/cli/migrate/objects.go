@@ -17,8 +17,8 @@ type objectGroup struct {
 	seen map[string]uint64
 }
 
-// listObjects returns all objects except KV keys and the nodes that a migration has mirrored.
-func listObjects(ctx context.Context, a manifest.Agent) (found []manifest.Document, omitted []manifest.Omitted, err error) {
+// listNonKVObjects returns all objects except KV keys and the nodes that a migration has mirrored.
+func listNonKVObjects(ctx context.Context, a manifest.Agent) (found []manifest.Document, omitted []manifest.Omitted, err error) {
 	kinds := slices.DeleteFunc(manifest.KindNames(), func(kind string) bool { return kind == manifest.KindKey })
 	all, omitted, err := manifest.List(ctx, a, kinds, "")
 	if err != nil {
@@ -30,5 +30,5 @@ func listObjects(ctx context.Context, a manifest.Agent) (found []manifest.Docume
 		}
 	}
 	tokens, left, err := listTokens(ctx, a)
-	return append(found, tokens...), append(append(omitted, left...), snapshotOmissions(a, "")...), err
+	return append(found, tokens...), append(append(omitted, left...), omittedSnapshotObjects(a, "")...), err
 }

@@ -30,8 +30,8 @@ func sendJSON(ctx context.Context, a manifest.Agent, method, path string, query 
 	return resp.Index, err
 }
 
-// streamList is getJSON for a list that need not fit in memory: it passes each element to use.
-func streamList[T any](ctx context.Context, a manifest.Agent, path string, query url.Values, use func(T) error) error {
+// streamJSONArray is getJSON for a list that need not fit in memory: it passes each element to use.
+func streamJSONArray[T any](ctx context.Context, a manifest.Agent, path string, query url.Values, use func(T) error) error {
 	resp, err := manifest.NewClient(a).Open(ctx, http.MethodGet, path, query, nil)
 	if client.StatusCode(err) == http.StatusNotFound {
 		return nil
@@ -40,13 +40,13 @@ func streamList[T any](ctx context.Context, a manifest.Agent, path string, query
 		return err
 	}
 	defer resp.Body.Close()
-	if err := decodeArray(json.NewDecoder(resp.Body), use); err != nil {
+	if err := forEachArrayElement(json.NewDecoder(resp.Body), use); err != nil {
 		return fmt.Errorf("decode the response to GET %s: %w", path, err)
 	}
 	return nil
 }
 
-func decodeArray[T any](d *json.Decoder, use func(T) error) error {
+func forEachArrayElement[T any](d *json.Decoder, use func(T) error) error {
 	if begin, err := d.Token(); err != nil || begin != json.Delim('[') {
 		return cmp.Or(err, errors.New("a list is required"))
 	}
@@ -72,8 +72,8 @@ func getJSON(ctx context.Context, a manifest.Agent, path string, query url.Value
 	return index, err
 }
 
-// getBlocking is getJSON as a blocking query from index.
-func getBlocking(
+// getJSONBlocking is getJSON as a blocking query from index.
+func getJSONBlocking(
 	ctx context.Context, a manifest.Agent, path string, query url.Values, index uint64, out any,
 ) (newIndex uint64, err error) {
 	ctx, cancel := context.WithTimeout(ctx, blockingWait+responseTimeout)

@@ -64,7 +64,7 @@ type serviceInstance struct {
 
 // sync makes the mirrored nodes match the source cluster's services.
 func (c *serviceMirror) sync(ctx context.Context) error {
-	wanted, err := c.readSourceNodes(ctx)
+	wanted, err := c.buildMirroredNodes(ctx)
 	if err != nil {
 		return fmt.Errorf("read the services: %w", err)
 	}
@@ -79,7 +79,7 @@ func (c *serviceMirror) sync(ctx context.Context) error {
 	group.SetLimit(maxConcurrency)
 	for i, change := range changes {
 		group.Go(func() error {
-			errs[i] = writeNode(ctx, c.to, change)
+			errs[i] = applyExternalNodeChange(ctx, c.to, change)
 			return nil
 		})
 	}
@@ -92,9 +92,9 @@ func (c *serviceMirror) sync(ctx context.Context) error {
 	return nil
 }
 
-// readSourceNodes returns the nodes with their services, as documents by name. Mesh services are excluded, because the
+// buildMirroredNodes returns the nodes with their services, as documents by name. Mesh services are excluded, because the
 // clusters have different CAs.
-func (c *serviceMirror) readSourceNodes(ctx context.Context) (map[string]manifest.Document, error) {
+func (c *serviceMirror) buildMirroredNodes(ctx context.Context) (map[string]manifest.Document, error) {
 	var names map[string][]string
 	if _, err := getJSON(ctx, c.from, "/v1/catalog/services", nil, &names); err != nil {
 		return nil, err
@@ -197,8 +197,8 @@ func mirrorOrigin(d manifest.Document) string {
 	return n.Meta[originMetaKey]
 }
 
-// writeNode makes a change of an external node. A node with many services is written in steps.
-func writeNode(ctx context.Context, to manifest.Agent, c manifest.Change) error {
+// applyExternalNodeChange makes a change of an external node. A node with many services is written in steps.
+func applyExternalNodeChange(ctx context.Context, to manifest.Agent, c manifest.Change) error {
 	kind := manifest.FindKind(manifest.KindExternalNode)
 	if c.Want == nil {
 		return kind.Delete(ctx, to, *c.Have)

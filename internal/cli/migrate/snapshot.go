@@ -149,9 +149,9 @@ func (l *keyListReader) Read(p []byte) (int, error) {
 	return n, nil
 }
 
-// snapshotOmissions returns the objects of a kind that a snapshot contains but omits from its responses, or nil if a is
+// omittedSnapshotObjects returns the objects of a kind that a snapshot contains but omits from its responses, or nil if a is
 // not a snapshot. The kind "" means all kinds except KV keys.
-func snapshotOmissions(a manifest.Agent, kind string) (found []manifest.Omitted) {
+func omittedSnapshotObjects(a manifest.Agent, kind string) (found []manifest.Omitted) {
 	if c, ok := a.(unfilteredAgent); ok {
 		a = c.Agent
 	}

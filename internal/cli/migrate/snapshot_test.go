@@ -33,7 +33,7 @@ func (c liveAgent) Do(ctx context.Context, method, path string, query url.Values
 // that it skips.
 func listDocumentLines(t *testing.T, a manifest.Agent) (lines, left []string) {
 	t.Helper()
-	for _, list := range []func(context.Context, manifest.Agent) ([]manifest.Document, []manifest.Omitted, error){listKeys, listObjects} {
+	for _, list := range []func(context.Context, manifest.Agent) ([]manifest.Document, []manifest.Omitted, error){listKeys, listNonKVObjects} {
 		found, omitted, err := list(t.Context(), unfilteredAgent{a})
 		if err != nil {
 			t.Fatal(err)

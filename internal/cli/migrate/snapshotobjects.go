@@ -73,20 +73,20 @@ var ignoredFields = []string{
 	"ServiceName", "ServiceTags", "Type",
 }
 
-// nameIndex maps policy or role IDs to names. Tokens and roles refer to them by ID, even after they were deleted.
-type nameIndex struct {
+// aclNamesByID maps policy or role IDs to names. Tokens and roles refer to them by ID, even after they were deleted.
+type aclNamesByID struct {
 	names map[string]string
 	// partial is true if the name or the ID of an object is unknown.
 	partial bool
 }
 
-func (d *nameIndex) add(id, name string) {
+func (d *aclNamesByID) add(id, name string) {
 	d.names[id] = name
 	d.partial = d.partial || id == "" || name == ""
 }
 
 // resolveLinks returns the links to existing objects, or an ID that it cannot resolve.
-func (d *nameIndex) resolveLinks(links []aclLink) (found []aclLink, unknown string) {
+func (d *aclNamesByID) resolveLinks(links []aclLink) (found []aclLink, unresolvedID string) {
 	for _, l := range links {
 		name, exists := d.names[l.ID]
 		switch {
@@ -104,7 +104,7 @@ func (d *nameIndex) resolveLinks(links []aclLink) (found []aclLink, unknown stri
 // snapshotReader collects a snapshot's objects until all are known and the responses can be built.
 type snapshotReader struct {
 	*Snapshot
-	policies, roles nameIndex
+	policies, roles aclNamesByID
 	storedRoles     []storedRole
 	tokens          []storedToken
 	methods         []storedMethod
@@ -117,8 +117,8 @@ type snapshotReader struct {
 func newSnapshotReader() *snapshotReader {
 	r := &snapshotReader{
 		Snapshot: &Snapshot{responses: map[string]any{}, unknown: map[string]int{}},
-		policies: nameIndex{names: map[string]string{}},
-		roles:    nameIndex{names: map[string]string{}},
+		policies: aclNamesByID{names: map[string]string{}},
+		roles:    aclNamesByID{names: map[string]string{}},
 		rules:    map[string][]storedRule{},
 		partial:  map[string]bool{},
 		nodes:    map[string][]json.RawMessage{},
@@ -133,55 +133,55 @@ func newSnapshotReader() *snapshotReader {
 	return r
 }
 
-// appendToList adds an object to the response for a list.
-func (r *snapshotReader) appendToList(path string, object any) {
+// appendToListResponse adds an object to the response for a list.
+func (r *snapshotReader) appendToListResponse(path string, object any) {
 	all, _ := r.responses[path].([]any)
 	r.responses[path] = append(all, object)
 }
 
-// recordOmitted records an object that is not copied. n is its number in the input.
-func (r *snapshotReader) recordOmitted(n int, kind, name, reason string) {
-	r.omitted = append(r.omitted, manifest.Omitted{Kind: kind, Name: cmp.Or(name, fmt.Sprintf("in object %d of the snapshot", n)), Reason: reason})
+// recordOmitted records an object that is not copied. position is its number in the input.
+func (r *snapshotReader) recordOmitted(position int, kind, name, reason string) {
+	r.omitted = append(r.omitted, manifest.Omitted{Kind: kind, Name: cmp.Or(name, fmt.Sprintf("in object %d of the snapshot", position)), Reason: reason})
 }
 
-// addObject adds the object with number n.
-func (r *snapshotReader) addObject(n int, name string, data json.RawMessage) {
+// addObject adds the object at a position in the input.
+func (r *snapshotReader) addObject(position int, typeName string, data json.RawMessage) {
 	// Some versions add this suffix to some type names.
-	switch name = strings.TrimSuffix(name, "Request"); name {
+	switch typeName = strings.TrimSuffix(typeName, "Request"); typeName {
 	case "KVS":
 		var k struct { // declares all key fields, because pruning unknown ones takes three times as long
 			storedKey
 			Session                             string
 			LockIndex, CreateIndex, ModifyIndex uint64
 		}
-		if reason := decodeStored(data, &k); reason != "" || k.Key == "" {
-			r.recordOmitted(n, manifest.KindKey, k.Key, cmp.Or(reason, reasonNoName))
+		if reason := decodeOrOmitReason(data, &k); reason != "" || k.Key == "" {
+			r.recordOmitted(position, manifest.KindKey, k.Key, cmp.Or(reason, reasonNoName))
 			return
 		}
 		r.keys = append(r.keys, k.storedKey)
 	case "ACLPolicy":
 		var p storedPolicy
-		reason := decodeStored(data, &p)
+		reason := decodeOrOmitReason(data, &p)
 		r.policies.add(p.ID, p.Name)
 		if reason != "" || p.ID == "" || p.Name == "" {
-			r.recordOmitted(n, manifest.KindPolicy, p.Name, cmp.Or(reason, reasonNoName))
+			r.recordOmitted(position, manifest.KindPolicy, p.Name, cmp.Or(reason, reasonNoName))
 			return
 		}
-		r.appendToList("/v1/acl/policies", map[string]string{"ID": p.ID, "Name": p.Name})
+		r.appendToListResponse("/v1/acl/policies", map[string]string{"ID": p.ID, "Name": p.Name})
 		r.responses["/v1/acl/policy/"+p.ID] = p
 	case "ACLRole":
 		var role storedRole
-		reason := decodeStored(data, &role)
+		reason := decodeOrOmitReason(data, &role)
 		r.roles.add(role.ID, role.Name)
 		if reason != "" || role.ID == "" || role.Name == "" {
-			r.recordOmitted(n, manifest.KindRole, role.Name, cmp.Or(reason, reasonNoName))
+			r.recordOmitted(position, manifest.KindRole, role.Name, cmp.Or(reason, reasonNoName))
 			return
 		}
 		r.storedRoles = append(r.storedRoles, role)
 	case "ACLToken":
 		var t storedToken
-		if reason := decodeStored(data, &t); reason != "" || t.AccessorID == "" || t.SecretID == "" {
-			r.recordOmitted(n, KindToken, t.AccessorID, cmp.Or(reason, "it has no AccessorID or no SecretID"))
+		if reason := decodeOrOmitReason(data, &t); reason != "" || t.AccessorID == "" || t.SecretID == "" {
+			r.recordOmitted(position, KindToken, t.AccessorID, cmp.Or(reason, "it has no AccessorID or no SecretID"))
 			return
 		}
 		if t.ExpirationTime == nil || t.ExpirationTime.After(time.Now()) {
@@ -189,33 +189,33 @@ func (r *snapshotReader) addObject(n int, name string, data json.RawMessage) {
 		}
 	case "ACLAuthMethod":
 		var m storedMethod
-		if reason := decodeStored(data, &m); reason != "" || m.Name == "" {
-			r.recordOmitted(n, manifest.KindAuthMethod, m.Name, cmp.Or(reason, reasonNoName))
+		if reason := decodeOrOmitReason(data, &m); reason != "" || m.Name == "" {
+			r.recordOmitted(position, manifest.KindAuthMethod, m.Name, cmp.Or(reason, reasonNoName))
 			return
 		}
 		r.methods = append(r.methods, m)
 	case "ACLBindingRule":
 		var rule storedRule
-		if reason := decodeStored(data, &rule); reason != "" || rule.AuthMethod == "" {
-			r.recordOmitted(n, "binding-rule", rule.ID, cmp.Or(reason, "it has no AuthMethod"))
+		if reason := decodeOrOmitReason(data, &rule); reason != "" || rule.AuthMethod == "" {
+			r.recordOmitted(position, "binding-rule", rule.ID, cmp.Or(reason, "it has no AuthMethod"))
 			r.partial[rule.AuthMethod] = true
 			return
 		}
 		r.rules[rule.AuthMethod] = append(r.rules[rule.AuthMethod], rule)
 	case "PreparedQuery":
 		var q storedQuery
-		if reason := decodeStored(data, &q); reason != "" {
-			r.recordOmitted(n, manifest.KindPreparedQuery, q.Name, reason)
+		if reason := decodeOrOmitReason(data, &q); reason != "" {
+			r.recordOmitted(position, manifest.KindPreparedQuery, q.Name, reason)
 			return
 		}
-		r.appendToList("/v1/query", q)
+		r.appendToListResponse("/v1/query", q)
 	case "ConfigEntry":
-		r.addEntry(n, data)
+		r.addConfigEntry(position, data)
 	case "Register":
-		r.addRegistration(n, data)
+		r.addExternalNodeRegistration(position, data)
 	default:
-		if !slices.Contains(recomputedTypes, name) {
-			r.unknown[name]++
+		if !slices.Contains(recomputedTypes, typeName) {
+			r.unknown[typeName]++
 		}
 	}
 }
@@ -225,11 +225,11 @@ const (
 	reasonUnparsable = "this version of ctl does not understand it: "
 )
 
-// addEntry adds a configuration entry. Consul 1.16 stores it as the member Entry of an object, which may contain the kind.
-func (r *snapshotReader) addEntry(n int, data json.RawMessage) {
+// addConfigEntry adds a configuration entry. Consul 1.16 stores it as the member Entry of an object, which may contain the kind.
+func (r *snapshotReader) addConfigEntry(position int, data json.RawMessage) {
 	members, err := decodeObject(data)
 	if err != nil {
-		r.recordOmitted(n, "configuration entry", "", reasonUnparsable+err.Error())
+		r.recordOmitted(position, "configuration entry", "", reasonUnparsable+err.Error())
 		return
 	}
 	kind, _ := members["Kind"].(string)
@@ -250,12 +250,12 @@ func (r *snapshotReader) addEntry(n int, data json.RawMessage) {
 		r.unknown["ConfigEntry with kind "+cmp.Or(kind, "none")]++
 	default:
 		pruneUnknownFields(members, reflect.TypeOf(k.Spec()), nil) // the migration reports entries with unknown members
-		r.appendToList("/v1/config/"+kind, members)
+		r.appendToListResponse("/v1/config/"+kind, members)
 	}
 }
 
-// addRegistration adds a part of a node, unless the node has an agent, which registers it, or belongs to a peer.
-func (r *snapshotReader) addRegistration(n int, data json.RawMessage) {
+// addExternalNodeRegistration adds a part of a node, unless the node has an agent, which registers it, or belongs to a peer.
+func (r *snapshotReader) addExternalNodeRegistration(position int, data json.RawMessage) {
 	type check struct{ CheckID string }
 	var part struct {
 		Node, PeerName string
@@ -263,7 +263,7 @@ func (r *snapshotReader) addRegistration(n int, data json.RawMessage) {
 		Checks         []check
 	}
 	if err := json.Unmarshal(data, &part); err != nil || part.Node == "" {
-		r.recordOmitted(n, manifest.KindExternalNode, part.Node, reasonNoName)
+		r.recordOmitted(position, manifest.KindExternalNode, part.Node, reasonNoName)
 		return
 	}
 	if slices.Contains(append(part.Checks, part.Check), check{api.SerfHealthCheckID}) {
@@ -284,7 +284,7 @@ func (r *snapshotReader) buildSnapshot() *Snapshot {
 			continue
 		}
 		role.Policies = found
-		r.appendToList("/v1/acl/roles", role)
+		r.appendToListResponse("/v1/acl/roles", role)
 	}
 	for _, t := range r.tokens {
 		var noPolicy, noRole string
@@ -294,14 +294,14 @@ func (r *snapshotReader) buildSnapshot() *Snapshot {
 			r.recordOmitted(0, KindToken, t.AccessorID, "the name of its policy or role "+unknown+" is unknown")
 			continue
 		}
-		r.appendToList("/v1/acl/tokens", t)
+		r.appendToListResponse("/v1/acl/tokens", t)
 	}
 	for _, m := range r.methods {
 		if r.partial[m.Name] {
 			r.recordOmitted(0, manifest.KindAuthMethod, m.Name, "one of its binding rules cannot be copied")
 			continue
 		}
-		r.appendToList("/v1/acl/auth-methods", map[string]string{"Name": m.Name})
+		r.appendToListResponse("/v1/acl/auth-methods", map[string]string{"Name": m.Name})
 		r.responses["/v1/acl/auth-method/"+m.Name] = struct {
 			storedMethod
 			MaxTokenTTL string
@@ -320,7 +320,7 @@ func (r *snapshotReader) buildNodeResponses(name string) {
 	var node storedRegistration
 	for _, data := range r.nodes[name] {
 		node = storedRegistration{}
-		if reason := decodeStored(data, &node); reason != "" {
+		if reason := decodeOrOmitReason(data, &node); reason != "" {
 			r.recordOmitted(0, manifest.KindExternalNode, name, reason)
 			return
 		}
@@ -335,19 +335,19 @@ func (r *snapshotReader) buildNodeResponses(name string) {
 				c.Definition = nil
 			}
 			checks = append(checks, c)
-			r.appendToList("/v1/health/state/any", c)
+			r.appendToListResponse("/v1/health/state/any", c)
 		}
 	}
 	found := map[string]any{
 		"ID": node.ID, "Node": name, "Address": node.Address, "TaggedAddresses": node.TaggedAddresses, "Meta": node.NodeMeta, "Locality": node.Locality,
 	}
-	r.appendToList("/v1/catalog/nodes", found)
+	r.appendToListResponse("/v1/catalog/nodes", found)
 	r.responses["/v1/catalog/node/"+name] = map[string]any{"Node": found, "Services": services}
 	r.responses["/v1/health/node/"+name] = checks
 }
 
-// decodeStored decodes an object, and returns the reason why it cannot be copied, or "".
-func decodeStored(data json.RawMessage, object any) string {
+// decodeOrOmitReason decodes an object, and returns the reason why it cannot be copied, or "".
+func decodeOrOmitReason(data json.RawMessage, object any) string {
 	if decodeStrict(data, object) == nil {
 		return ""
 	}
@@ -386,7 +386,7 @@ func decodeObject(data json.RawMessage) (members map[string]any, err error) {
 
 // pruneUnknownFields removes the fields that type t lacks if they are empty or listed in ignored. It returns the path
 // of a remaining unknown field, or "".
-func pruneUnknownFields(value any, t reflect.Type, ignored []string) (unknown string) {
+func pruneUnknownFields(value any, t reflect.Type, ignored []string) (remainingPath string) {
 	for t.Kind() == reflect.Pointer {
 		t = t.Elem()
 	}
@@ -411,28 +411,28 @@ func pruneUnknownFields(value any, t reflect.Type, ignored []string) (unknown st
 				if path = pruneUnknownFields(member, fieldType, ignored); path != "" {
 					path = name + "." + path
 				}
-			case isEmpty(member), slices.Contains(ignored, name), (name == "Namespace" || name == "Partition") && member == "default":
+			case isZeroJSONValue(member), slices.Contains(ignored, name), (name == "Namespace" || name == "Partition") && member == "default":
 				delete(value, name)
 				continue
 			}
-			unknown = cmp.Or(unknown, path)
+			remainingPath = cmp.Or(remainingPath, path)
 		}
 	case []any:
 		for _, element := range value {
 			if t.Kind() == reflect.Slice {
-				unknown = cmp.Or(unknown, pruneUnknownFields(element, t.Elem(), ignored))
+				remainingPath = cmp.Or(remainingPath, pruneUnknownFields(element, t.Elem(), ignored))
 			}
 		}
 	}
-	return unknown
+	return remainingPath
 }
 
-// isEmpty reports whether a JSON value contains only empty strings, zeros and false.
-func isEmpty(value any) bool {
+// isZeroJSONValue reports whether a JSON value contains only empty strings, zeros and false.
+func isZeroJSONValue(value any) bool {
 	switch value := value.(type) {
 	case map[string]any:
 		for _, member := range value {
-			if !isEmpty(member) {
+			if !isZeroJSONValue(member) {
 				return false
 			}
 		}

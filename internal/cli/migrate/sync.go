@@ -39,17 +39,17 @@ func (m *Migration) Sync(ctx context.Context) error {
 	startLoop := func(what string, interval time.Duration, a manifest.Agent, lists []string, pass func(context.Context) error) {
 		changed := make(chan struct{}, 1)
 		for _, list := range lists {
-			wg.Go(func() { watchList(ctx, a, list, changed) })
+			wg.Go(func() { notifyOnIndexChange(ctx, a, list, changed) })
 		}
 		wg.Go(func() { m.runSyncLoop(ctx, what, interval, changed, pass) })
 	}
 	startLoop("copy the keys", resyncInterval, m.From, []string{"/v1/kv/?keys=&separator=/"},
-		func(ctx context.Context) error { return m.syncGroup(ctx, m.keys) })
+		func(ctx context.Context) error { return m.syncObjectGroup(ctx, m.keys) })
 	startLoop("copy policies, tokens, entries and queries", pollInterval, nil, nil,
-		func(ctx context.Context) error { return m.syncGroup(ctx, m.objects) })
+		func(ctx context.Context) error { return m.syncObjectGroup(ctx, m.objects) })
 	startLoop("register the services of the old cluster in the new one", resyncInterval, m.From, catalogWatchPaths(), toNew.sync)
 	startLoop("register the services of the new cluster in the old one", resyncInterval, m.To, catalogWatchPaths(), toOld.sync)
-	startLoop("copy the states of external checks", resyncInterval, m.From, []string{"/v1/health/state/any"}, m.health.copyStatuses)
+	startLoop("copy the states of external checks", resyncInterval, m.From, []string{"/v1/health/state/any"}, m.health.copyExternalCheckStatuses)
 	err := m.journal.waitForTakeover(ctx)
 	stop()
 	wg.Wait()
@@ -86,15 +86,15 @@ func (m *Migration) runSyncLoop(ctx context.Context, what string, interval time.
 	}
 }
 
-// watchList signals changed after each change to list, until ctx is done. The list may have changed before the first
-// signal.
-func watchList(ctx context.Context, a manifest.Agent, list string, changed chan<- struct{}) {
-	u, err := url.Parse(list)
+// notifyOnIndexChange signals changed after each change to the list at pathAndQuery, until ctx is done. The list may
+// have changed before the first signal.
+func notifyOnIndexChange(ctx context.Context, a manifest.Agent, pathAndQuery string, changed chan<- struct{}) {
+	u, err := url.Parse(pathAndQuery)
 	if err != nil {
 		panic("migrate: " + err.Error()) // lists are constants
 	}
 	fetch := func(ctx context.Context, last uint64) (bool, uint64, error) {
-		index, err := getBlocking(ctx, a, u.Path, u.Query(), last, nil)
+		index, err := getJSONBlocking(ctx, a, u.Path, u.Query(), last, nil)
 		return index != last, index, err
 	}
 	for hasChanged, err := range client.Watch(ctx, 0, backoff.New(minBackoff, maxBackoff), fetch) {

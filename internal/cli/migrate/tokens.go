@@ -112,9 +112,9 @@ func tokenSecret(d *manifest.Document) string {
 	return t.SecretID
 }
 
-// findACLReference returns the first policy or role in list that d refers to, or "". list is keyed by objectKey.
-func findACLReference(d *manifest.Document, list map[string]bool) string {
-	if len(list) == 0 || !slices.Contains([]string{manifest.KindRole, manifest.KindAuthMethod, KindToken}, d.Kind) {
+// findACLReference returns the first policy or role in objectKeys that d refers to, or "".
+func findACLReference(d *manifest.Document, objectKeys map[string]bool) string {
+	if len(objectKeys) == 0 || !slices.Contains([]string{manifest.KindRole, manifest.KindAuthMethod, KindToken}, d.Kind) {
 		return ""
 	}
 	var spec struct {
@@ -131,7 +131,7 @@ func findACLReference(d *manifest.Document, list map[string]bool) string {
 		spec.BindingRules = append(spec.BindingRules, struct{ BindType, BindName string }{manifest.KindRole, l.Name})
 	}
 	for _, r := range spec.BindingRules {
-		if list[objectKey(r.BindType, r.BindName)] {
+		if objectKeys[objectKey(r.BindType, r.BindName)] {
 			return r.BindType + " " + r.BindName
 		}
 	}
