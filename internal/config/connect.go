@@ -11,17 +11,17 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/lazyregexp"
 )
 
-// deriveConnect sets the values that depend on other settings.
-func (c *Config) deriveConnect() {
+// deriveCADefaults sets the values that depend on other settings.
+func (c *Config) deriveCADefaults() {
 	s := &c.Connect.CAConfig
-	if !c.isSet("connect.ca_config.private_key_bits") {
-		s.PrivateKeyBits = validKeySizes(s.PrivateKeyType)[0]
+	if !c.isExplicitlySet("connect.ca_config.private_key_bits") {
+		s.PrivateKeyBits = validPrivateKeyBits(s.PrivateKeyType)[0]
 	}
 	s.ClusterID = strings.ToLower(s.ClusterID)
 }
 
-// validKeySizes returns the valid sizes for a key of that type, the default first.
-func validKeySizes(keyType string) []int {
+// validPrivateKeyBits returns the valid sizes for a key of that type, the default first.
+func validPrivateKeyBits(keyType string) []int {
 	if keyType == "rsa" {
 		return []int{2048, 4096}
 	}
@@ -31,9 +31,9 @@ func validKeySizes(keyType string) []int {
 // clusterIDPattern matches valid trust domain IDs. Source: SPIFFE-ID, section 2.1.
 var clusterIDPattern = lazyregexp.New(`^[a-z0-9._-]{1,248}$`)
 
-// validateConnect validates the CA settings. The same rules apply to changes through the API; package ca defines them.
+// validateAndFixCAConfig validates the CA settings. The same rules apply to changes through the API; package ca defines them.
 // An invalid value is replaced, with a warning, because Consul's agent also starts with it.
-func (v validator) validateConnect() {
+func (v validator) validateAndFixCAConfig() {
 	c, s := v.c.Connect, &v.c.Connect.CAConfig
 	const keyPrefix = "connect.ca_config."
 	switch c.CAProvider {
@@ -47,12 +47,12 @@ func (v validator) validateConnect() {
 		v.addWarning(keyPrefix+"cluster_id", "%q cannot be part of a trust domain: it has no effect; use letters, digits, - and _", s.ClusterID)
 		s.ClusterID = ""
 	}
-	v.validateCertificateTTLs(s)
+	v.validateAndFixCertTTLs(s)
 	if s.PrivateKeyType != "ec" && s.PrivateKeyType != "rsa" {
 		v.warnAndUseDefault(keyPrefix+"private_key_type", "unknown key type %q (known: ec, rsa)", s.PrivateKeyType)
 	}
-	if sizes := validKeySizes(s.PrivateKeyType); !slices.Contains(sizes, s.PrivateKeyBits) {
-		if v.c.isSet(keyPrefix + "private_key_bits") {
+	if sizes := validPrivateKeyBits(s.PrivateKeyType); !slices.Contains(sizes, s.PrivateKeyBits) {
+		if v.c.isExplicitlySet(keyPrefix + "private_key_bits") {
 			v.addWarning(keyPrefix+"private_key_bits", "a key of type %s must have one of %v bits, not %d: %d is used", s.PrivateKeyType, sizes, s.PrivateKeyBits, sizes[0])
 		}
 		s.PrivateKeyBits = sizes[0]
@@ -70,13 +70,13 @@ func (v validator) validateConnect() {
 		}
 		v.addProblem([]string{key}, "give both, or neither", "%s is missing", missing)
 	} else if strings.TrimSpace(s.RootCert) != "" {
-		v.validateRootCert(s)
+		v.warnUnusableRootCert(s)
 	}
 }
 
-// validateRootCert warns about a root certificate that the CA cannot use. The servers reject it only when they create
+// warnUnusableRootCert warns about a root certificate that the CA cannot use. The servers reject it only when they create
 // the first root, which may be long after this agent starts.
-func (v validator) validateRootCert(s *CAConfig) {
+func (v validator) warnUnusableRootCert(s *CAConfig) {
 	const consequence = "; a new cluster has no certificate authority until this is corrected"
 	if _, err := certgen.ParseKey([]byte(s.PrivateKey)); err != nil {
 		v.addWarning("connect.ca_config.private_key", "%s"+consequence, err.Error())
@@ -95,8 +95,8 @@ func (v validator) validateRootCert(s *CAConfig) {
 	}
 }
 
-// validateCertificateTTLs ensures that each certificate is valid for as long as the certificates it signs.
-func (v validator) validateCertificateTTLs(s *CAConfig) {
+// validateAndFixCertTTLs ensures that each certificate is valid for as long as the certificates it signs.
+func (v validator) validateAndFixCertTTLs(s *CAConfig) {
 	const keyPrefix = "connect.ca_config."
 	if s.LeafCertTTL < time.Hour || s.LeafCertTTL > 8760*time.Hour {
 		v.warnAndUseDefault(keyPrefix+"leaf_cert_ttl", "a leaf certificate cannot be valid for %s, only for 1h to 8760h", s.LeafCertTTL)
@@ -105,7 +105,7 @@ func (v validator) validateCertificateTTLs(s *CAConfig) {
 		if *ttl >= minimum {
 			return
 		}
-		if v.c.isSet(keyPrefix + name) {
+		if v.c.isExplicitlySet(keyPrefix + name) {
 			v.addWarning(keyPrefix+name, "%s is shorter than %s: %s is used", *ttl, reason, minimum)
 		}
 		*ttl = minimum

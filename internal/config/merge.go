@@ -31,8 +31,8 @@ func (c *Config) applySettings(settings []schema.Setting) {
 	}
 }
 
-// isSet reports whether the key was set, even to its default.
-func (c *Config) isSet(path string) bool { _, ok := c.origins[path]; return ok }
+// isExplicitlySet reports whether the key was set, even to its default.
+func (c *Config) isExplicitlySet(path string) bool { _, ok := c.origins[path]; return ok }
 
 // Origin returns the location where the setting with the given path was last set, or the zero Origin if it has its
 // default.
@@ -49,21 +49,21 @@ func (c *Config) deriveDefaults(out *hclfile.Report) {
 	if c.PrimaryDatacenter == "" {
 		c.PrimaryDatacenter = c.Datacenter
 	}
-	if !c.isSet("leave_on_terminate") {
+	if !c.isExplicitlySet("leave_on_terminate") {
 		c.LeaveOnTerminate = !c.Server
 	}
-	if !c.isSet("skip_leave_on_interrupt") {
+	if !c.isExplicitlySet("skip_leave_on_interrupt") {
 		c.SkipLeaveOnInterrupt = c.Server
 	}
-	if !c.isSet("enable_local_script_checks") {
+	if !c.isExplicitlySet("enable_local_script_checks") {
 		c.EnableLocalScriptChecks = c.EnableScriptChecks
 	}
 	for key, ttl := range map[string]time.Duration{"acl.policy_ttl": c.ACL.PolicyTTL, "acl.role_ttl": c.ACL.RoleTTL} {
-		if c.isSet(key) && ttl >= time.Millisecond { // policies and roles are cached as a part of their tokens
+		if c.isExplicitlySet(key) && ttl >= time.Millisecond { // policies and roles are cached as a part of their tokens
 			c.ACL.TokenTTL = min(c.ACL.TokenTTL, ttl)
 		}
 	}
-	c.inheritTLS()
+	c.inheritTLSDefaults()
 	c.LogLevel = strings.ToUpper(c.LogLevel)
 	if c.LogLevel == "ERR" {
 		c.LogLevel = "ERROR"
@@ -72,8 +72,8 @@ func (c *Config) deriveDefaults(out *hclfile.Report) {
 		out.Warn(c.Origin("bootstrap_expect"), "bootstrap_expect", "BootstrapExpect is set to 1; this is the same as Bootstrap mode.")
 		c.Bootstrap, c.BootstrapExpect = true, 0
 	}
-	c.deriveConnect()
-	c.deriveSnapshots()
+	c.deriveCADefaults()
+	c.deriveS3PathStyle()
 	c.Domain, c.AltDomain = canonicalDomain(c.Domain), canonicalDomain(c.AltDomain)
 }
 

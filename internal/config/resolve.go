@@ -122,11 +122,11 @@ func (c *Config) Resolve(m Host) (*Runtime, []Warning, error) {
 	r.resolveNodeName(m.Hostname)
 	r.resolveDataDir(m.DataHome)
 	r.resolveBootstrapExpect()
-	r.resolveClusterAddresses()
+	r.resolveSerfAndRPCAddresses()
 	r.resolveClientListeners()
 	r.resolveSocketOwner()
 	r.checkSocketPaths(m.Stat)
-	r.checkDirectories(m.Stat)
+	r.checkDirsAreNotFiles(m.Stat)
 	r.resolveJoinAddresses()
 	r.resolveRecursors()
 	r.checkAddressCollisions()
@@ -166,9 +166,9 @@ func (r *resolver) resolveDataDir(home func() (string, error)) {
 	r.addWarning("data_dir", "data_dir is not set: this agent stores its data in %s", c.DataDir)
 }
 
-// checkDirectories checks that the directories for the agent's files can exist: none of their parents
+// checkDirsAreNotFiles checks that the directories for the agent's files can exist: none of their parents
 // may be a file.
-func (r *resolver) checkDirectories(stat func(string) (fs.FileInfo, error)) {
+func (r *resolver) checkDirsAreNotFiles(stat func(string) (fs.FileInfo, error)) {
 	if stat == nil {
 		return
 	}
@@ -207,15 +207,15 @@ func (r *resolver) resolveNodeName(hostname func() (string, error)) {
 		switch {
 		case err != nil:
 			r.addProblem([]string{"node_name"}, "set node_name", "the host name cannot be read: %s", err.Error())
-			r.markHostSpecific()
+			r.markLastProblemHostSpecific()
 			return
 		case strings.TrimSpace(name) == "":
 			r.addProblem([]string{"node_name"}, "set node_name", "the host has no name")
-			r.markHostSpecific()
+			r.markLastProblemHostSpecific()
 			return
 		}
 		r.rt.NodeName = name
-		r.warnInvalidDNSName(name)
+		r.warnNodeNameInvalidForDNS(name)
 	}
 	switch name := r.rt.NodeName; {
 	case len(name)+len(".")+len(r.c.Datacenter) > maxMemberName:
@@ -234,8 +234,8 @@ func (r *resolver) resolveBootstrapExpect() {
 	}
 }
 
-// markHostSpecific marks the last problem as specific to this host.
-func (r *resolver) markHostSpecific() {
+// markLastProblemHostSpecific marks the last problem as specific to this host.
+func (r *resolver) markLastProblemHostSpecific() {
 	if n := len(r.out.Problems); n > 0 {
 		r.out.Problems[n-1].Here = true
 	}
@@ -250,14 +250,14 @@ func (r *resolver) resolveAddress(key, text string, fallback netip.Addr) netip.A
 	if err != nil {
 		r.addProblem([]string{key}, "give one IP address or a template that yields one", "%s", err.Error())
 		if strings.Contains(text, "{{") && (errors.Is(err, netutil.ErrNoAddress) || errors.Is(err, netutil.ErrMultipleAddresses)) {
-			r.markHostSpecific()
+			r.markLastProblemHostSpecific()
 		}
 	}
 	return ip
 }
 
-// resolveClusterAddresses resolves the addresses for communication between agents.
-func (r *resolver) resolveClusterAddresses() {
+// resolveSerfAndRPCAddresses resolves the addresses for communication between agents.
+func (r *resolver) resolveSerfAndRPCAddresses() {
 	c := r.c
 	if strings.TrimSpace(c.BindAddr) == "" {
 		r.addProblem([]string{"bind_addr"}, "remove it to listen on every address, or give one", "bind_addr cannot be empty")
@@ -271,11 +271,11 @@ func (r *resolver) resolveClusterAddresses() {
 	wan := r.rejectWildcardAdvertise("advertise_addr_wan", r.resolveAddress("advertise_addr_wan", c.AdvertiseAddrWAN, lan))
 	serfLAN, serfWAN := r.resolveAddress("serf_lan", c.SerfLAN, bind), r.resolveAddress("serf_wan", c.SerfWAN, bind)
 	r.rt.TaggedAddresses = r.resolveTaggedAddresses(lan, wan)
-	r.rt.SerfLAN = r.claimEndpoint("Serf Advertised LAN", "ports.serf_lan", c.Ports.SerfLAN, serfLAN, lan)
+	r.rt.SerfLAN = r.recordBoundEndpoint("Serf Advertised LAN", "ports.serf_lan", c.Ports.SerfLAN, serfLAN, lan)
 	if c.Server {
-		r.rt.RPC = r.claimEndpoint("RPC", "ports.server", c.Ports.Server, bind, lan)
+		r.rt.RPC = r.recordBoundEndpoint("RPC", "ports.server", c.Ports.Server, bind, lan)
 		if c.Ports.SerfWAN > 0 {
-			r.rt.SerfWAN = r.claimEndpoint("Serf Advertised WAN", "ports.serf_wan", c.Ports.SerfWAN, serfWAN, wan)
+			r.rt.SerfWAN = r.recordBoundEndpoint("Serf Advertised WAN", "ports.serf_wan", c.Ports.SerfWAN, serfWAN, wan)
 		}
 	}
 }
@@ -297,7 +297,7 @@ func (r *resolver) resolveAdvertiseAddr(bind netip.Addr) netip.Addr {
 	ip, err := netutil.DetectAdvertiseAddr(r.host, bind)
 	if err != nil {
 		r.addProblem([]string{"advertise_addr"}, `for example -bind '{{ GetInterfaceIP "eth0" }}'`, "%s", err.Error())
-		r.markHostSpecific()
+		r.markLastProblemHostSpecific()
 	}
 	if ip.IsLoopback() {
 		r.addWarning("advertise_addr", "this machine has only loopback addresses: %s is advertised, at which other machines cannot reach this agent", ip)
@@ -338,7 +338,7 @@ func (r *resolver) resolveTaggedAddresses(lan, wan netip.Addr) map[string]string
 	return tags
 }
 
-func (r *resolver) claimEndpoint(name, key string, port int, bind, advertise netip.Addr) Endpoint {
+func (r *resolver) recordBoundEndpoint(name, key string, port int, bind, advertise netip.Addr) Endpoint {
 	if !bind.IsValid() {
 		return Endpoint{}
 	}
@@ -366,8 +366,8 @@ func (r *resolver) checkPlaintextGRPC() {
 		return
 	}
 	grpc := r.c.TLS.GRPC
-	verifies := r.c.isSet("tls.grpc.verify_incoming") && grpc.VerifyIncoming
-	encrypts := r.c.isSet("tls.grpc.cert_file") && grpc.CertFile != "" || grpc.UseAutoCert
+	verifies := r.c.isExplicitlySet("tls.grpc.verify_incoming") && grpc.VerifyIncoming
+	encrypts := r.c.isExplicitlySet("tls.grpc.cert_file") && grpc.CertFile != "" || grpc.UseAutoCert
 	switch servesTLS := len(r.rt.GRPCTLS) > 0 && r.rt.HasGRPCCertificate(); {
 	case !servesTLS && (verifies || encrypts):
 		r.addProblem([]string{"ports.grpc", "ports.grpc_tls"}, "set ports.grpc_tls and a certificate instead, or remove tls.grpc",
@@ -403,24 +403,24 @@ func (r *resolver) resolveClientListeners() {
 	}
 }
 
-func (r *resolver) resolveListeners(name, key, portKey, text string, port int, common []netutil.Endpoint) []Listener {
-	list := common
-	if strings.TrimSpace(text) != "" {
+func (r *resolver) resolveListeners(name, addressKey, portKey, addresses string, port int, clientAddrs []netutil.Endpoint) []Listener {
+	list := clientAddrs
+	if strings.TrimSpace(addresses) != "" {
 		var err error
-		if list, err = netutil.ParseEndpoints(r.host, text); err != nil {
-			r.addProblem([]string{key}, "give IP addresses, templates or unix:// paths, separated by spaces", "%s", err.Error())
+		if list, err = netutil.ParseEndpoints(r.host, addresses); err != nil {
+			r.addProblem([]string{addressKey}, "give IP addresses, templates or unix:// paths, separated by spaces", "%s", err.Error())
 		}
 	} else {
-		key = "client_addr"
+		addressKey = "client_addr"
 	}
 	var out []Listener
 	for _, e := range list {
 		switch {
 		case e.Unix != "" && (name == "DNS" || name == "gRPC over TLS"):
-			if key != "client_addr" {
-				r.addProblem([]string{key}, "give IP addresses", "%s address cannot be a unix socket", name)
+			if addressKey != "client_addr" {
+				r.addProblem([]string{addressKey}, "give IP addresses", "%s address cannot be a unix socket", name)
 			}
-		case e.Unix != "" && name != "HTTP" && key == "client_addr":
+		case e.Unix != "" && name != "HTTP" && addressKey == "client_addr":
 			// This is the socket of plain HTTP.
 		case e.Unix != "":
 			out = append(out, Listener{"unix", e.Unix})
@@ -494,7 +494,7 @@ func (r *resolver) checkAddressCollisions() {
 				continue
 			}
 			if a.name == b.name {
-				r.addProblem([]string{b.key, "client_addr"}, "keep one of the two addresses", "%s address %v covers %v", b.name, wildcardAddr(a.addr, b.addr), specificAddr(a.addr, b.addr))
+				r.addProblem([]string{b.key, "client_addr"}, "keep one of the two addresses", "%s address %v covers %v", b.name, pickWildcardAddr(a.addr, b.addr), pickSpecificAddr(a.addr, b.addr))
 				continue
 			}
 			r.addProblem([]string{b.key, a.key}, fmt.Sprintf("change %s or %s", b.key, a.key), "%s address %v already configured for %s", b.name, b.addr, a.name)
@@ -502,14 +502,14 @@ func (r *resolver) checkAddressCollisions() {
 	}
 }
 
-func wildcardAddr(a, b netip.AddrPort) netip.AddrPort {
+func pickWildcardAddr(a, b netip.AddrPort) netip.AddrPort {
 	if a.Addr().IsUnspecified() {
 		return a
 	}
 	return b
 }
 
-func specificAddr(a, b netip.AddrPort) netip.AddrPort {
+func pickSpecificAddr(a, b netip.AddrPort) netip.AddrPort {
 	if a.Addr().IsUnspecified() {
 		return b
 	}

@@ -60,9 +60,9 @@ type AWSStorage struct {
 // Enabled reports whether snapshots are saved.
 func (s *SnapshotAgent) Enabled() bool { return s.LocalStorage.Path != "" || s.AWSStorage.Bucket != "" }
 
-// deriveSnapshots sets the values that depend on other settings.
-func (c *Config) deriveSnapshots() {
-	if !c.isSet("snapshot_agent.aws_storage.s3_force_path_style") {
+// deriveS3PathStyle sets the values that depend on other settings.
+func (c *Config) deriveS3PathStyle() {
+	if !c.isExplicitlySet("snapshot_agent.aws_storage.s3_force_path_style") {
 		c.SnapshotAgent.AWSStorage.ForcePathStyle = c.SnapshotAgent.AWSStorage.Endpoint != ""
 	}
 }
@@ -74,7 +74,7 @@ func (v validator) validateSnapshotAgent() {
 	s := &v.c.SnapshotAgent
 	var set []string
 	for _, k := range Schema().Keys() {
-		if strings.HasPrefix(k.Path, keyPrefix) && k.HasField() && v.c.isSet(k.Path) {
+		if strings.HasPrefix(k.Path, keyPrefix) && k.HasField() && v.c.isExplicitlySet(k.Path) {
 			set = append(set, k.Path)
 		}
 	}

@@ -188,27 +188,27 @@ func (v validator) validateAutoEncrypt() {
 	}
 }
 
-// inheritTLS fills unset values in the tls blocks from tls.defaults.
-func (c *Config) inheritTLS() {
+// inheritTLSDefaults fills unset values in the tls blocks from tls.defaults.
+func (c *Config) inheritTLSDefaults() {
 	for _, block := range []string{"tls.internal_rpc.", "tls.https.", "tls.grpc."} {
 		for _, k := range Schema().Keys() {
 			name, ok := strings.CutPrefix(k.Path, block)
-			if from := Schema().Key("tls.defaults." + name); ok && k.HasField() && from != nil && !c.isSet(k.Path) {
+			if from := Schema().Key("tls.defaults." + name); ok && k.HasField() && from != nil && !c.isExplicitlySet(k.Path) {
 				k.Set(c, from.Get(c))
 			}
 		}
 	}
-	c.inheritGRPCFromHTTPS()
+	c.inheritGRPCTLSFromHTTPS()
 }
 
-// inheritGRPCFromHTTPS keeps configurations working that were written when proxies got the settings of tls.https.
-func (c *Config) inheritGRPCFromHTTPS() {
+// inheritGRPCTLSFromHTTPS keeps configurations working that were written when proxies got the settings of tls.https.
+func (c *Config) inheritGRPCTLSFromHTTPS() {
 	grpc, https := &c.TLS.GRPC, c.TLS.HTTPS
-	if !c.isSet("tls.grpc.verify_incoming") {
+	if !c.isExplicitlySet("tls.grpc.verify_incoming") {
 		grpc.VerifyIncoming = grpc.VerifyIncoming || https.VerifyIncoming
 	}
 	unused := !slices.ContainsFunc(Schema().Keys(), func(k *schema.Key) bool {
-		return strings.HasPrefix(k.Path, "tls.grpc.") && c.isSet(k.Path)
+		return strings.HasPrefix(k.Path, "tls.grpc.") && c.isExplicitlySet(k.Path)
 	})
 	if unused || grpc.CertFile == "" && grpc.KeyFile == "" && !grpc.UseAutoCert {
 		grpc.CertFile, grpc.KeyFile = https.CertFile, https.KeyFile
@@ -230,7 +230,7 @@ func (v validator) validateTLS() {
 		{"tls.https", v.c.TLS.HTTPS.MinVersion, v.c.TLS.HTTPS.CipherSuites},
 		{"tls.grpc", v.c.TLS.GRPC.MinVersion, v.c.TLS.GRPC.CipherSuites},
 	} {
-		inherited := func(key string) bool { return b.name != "tls.defaults" && !v.c.isSet(b.name+"."+key) }
+		inherited := func(key string) bool { return b.name != "tls.defaults" && !v.c.isExplicitlySet(b.name+"."+key) }
 		if _, err := tlsconf.ParseVersion(b.version); err != nil && !inherited("tls_min_version") {
 			v.addProblem([]string{b.name + ".tls_min_version"}, "correct it", "%s", err.Error())
 		}
@@ -245,6 +245,6 @@ func (v validator) validateTLS() {
 	}
 	rpc := v.c.TLS.InternalRPC
 	if v.c.Server && rpc.VerifyIncoming && !rpc.VerifyServerHostname {
-		v.out.Warn(v.originOfKey("tls.internal_rpc.verify_incoming"), "tls.internal_rpc.verify_server_hostname", "verify_incoming is on, but verify_server_hostname is not: every agent with a certificate can act as a server")
+		v.out.Warn(v.originOfSetting("tls.internal_rpc.verify_incoming"), "tls.internal_rpc.verify_server_hostname", "verify_incoming is on, but verify_server_hostname is not: every agent with a certificate can act as a server")
 	}
 }

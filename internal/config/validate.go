@@ -47,7 +47,7 @@ func (v validator) addProblem(keys []string, advice, format string, args ...any)
 	if v.out.AnyUnknown(keys...) {
 		return
 	}
-	v.out.Problems = append(v.out.Problems, Problem{Where: v.originOfKey(keys[0]), Key: keys[0], What: fmt.Sprintf(format, args...), Do: advice})
+	v.out.Problems = append(v.out.Problems, Problem{Where: v.originOfSetting(keys[0]), Key: keys[0], What: fmt.Sprintf(format, args...), Do: advice})
 }
 
 // warnAndUseDefault warns about an invalid value and replaces it with the default. It is for settings whose default is
@@ -62,13 +62,13 @@ func (v validator) warnAndUseDefault(key, format string, args ...any) {
 }
 
 func (v validator) addWarning(key, text string, args ...any) {
-	v.out.Warn(v.originOfKey(key), key, text, args...)
+	v.out.Warn(v.originOfSetting(key), key, text, args...)
 }
 
-// originOfKey returns where a value was set; if it was derived from another setting, where that one was
+// originOfSetting returns where a value was set; if it was derived from another setting, where that one was
 // set.
-func (v validator) originOfKey(key string) Origin {
-	if v.c.isSet(key) {
+func (v validator) originOfSetting(key string) Origin {
+	if v.c.isExplicitlySet(key) {
 		return v.c.Origin(key)
 	}
 	if key == "bootstrap" {
@@ -85,28 +85,28 @@ func (v validator) originOfKey(key string) Origin {
 // validate performs the checks that do not depend on the host.
 func (c *Config) validate(out *hclfile.Report) {
 	v := validator{c, out}
-	v.validateServerRole()
-	v.validateIdentity()
+	v.validateServerAndBootstrap()
+	v.validateNodeAndDatacenter()
 	v.validateNodeMeta()
 	v.validateGossipKey()
 	v.validateLogging()
 	v.validateAudit()
-	v.validateMetricsSinks()
-	v.validateNumericRanges()
+	v.warnInvalidMetricsSinks()
+	v.validateAndFixNumbers()
 	v.validateNetworkAccess()
 	v.warnRemoteScriptChecks()
 	v.validatePorts()
-	v.validateEnumSettings()
+	v.validateEnumsAndUI()
 	v.validateDNS()
-	v.validateConnect()
+	v.validateAndFixCAConfig()
 	v.validateTLS()
 	v.validateAutoEncrypt()
 	v.validateSnapshotAgent()
 	v.validateKVMirrors()
 }
 
-// validateServerRole validates server, bootstrap and the settings that depend on them.
-func (v validator) validateServerRole() {
+// validateServerAndBootstrap validates server, bootstrap and the settings that depend on them.
+func (v validator) validateServerAndBootstrap() {
 	c := v.c
 	expect := []string{"bootstrap_expect", "server", "bootstrap"}
 	switch {
@@ -114,7 +114,7 @@ func (v validator) validateServerRole() {
 		v.addProblem(expect[:1], "give the number of servers, or remove it", "bootstrap_expect cannot be %d. Must be greater than or equal to zero", c.BootstrapExpect)
 	case c.DevMode && c.BootstrapExpect > 0:
 		v.addProblem(expect[:1], "remove one of them: -dev is always a cluster of one", "'bootstrap_expect > 0' not allowed in dev mode")
-	case c.BootstrapExpect > 0 && !c.Server || !c.Server && c.isSet("bootstrap_expect") && c.Bootstrap:
+	case c.BootstrapExpect > 0 && !c.Server || !c.Server && c.isExplicitlySet("bootstrap_expect") && c.Bootstrap:
 		v.addProblem(expect, "set server = true, or remove it from clients", "'bootstrap_expect > 0' requires 'server = true'")
 	case c.BootstrapExpect > 0 && c.Bootstrap:
 		v.addProblem(expect, "keep bootstrap_expect alone", "'bootstrap_expect > 0' and 'bootstrap = true' are mutually exclusive")
@@ -145,14 +145,14 @@ func (v validator) warnBootstrapExpect() {
 	v.addWarning("bootstrap_expect", "bootstrap_expect > 0: expecting %d servers", n)
 }
 
-// validateIdentity validates the names of this agent and its datacenter.
-func (v validator) validateIdentity() {
+// validateNodeAndDatacenter validates the names of this agent and its datacenter.
+func (v validator) validateNodeAndDatacenter() {
 	c := v.c
-	if c.DataDir == "" && !c.DevMode && c.isSet("data_dir") {
+	if c.DataDir == "" && !c.DevMode && c.isExplicitlySet("data_dir") {
 		v.addProblem([]string{"data_dir"}, "set data_dir (or -data-dir) to a directory this user may write, or use -dev", "data_dir cannot be empty")
 	}
 	for key, name := range map[string]string{"datacenter": c.Datacenter, "primary_datacenter": c.PrimaryDatacenter} {
-		if datacenterName().MatchString(name) || (key == "primary_datacenter" && !c.isSet(key)) {
+		if datacenterName().MatchString(name) || (key == "primary_datacenter" && !c.isExplicitlySet(key)) {
 			continue
 		}
 		v.addProblem([]string{key}, "rename it", "%s can only contain lowercase alphanumeric, - or _ characters. received: %q", key, name)
@@ -170,12 +170,12 @@ func (v validator) validateIdentity() {
 	if strings.TrimSpace(c.NodeName) == "" {
 		c.NodeName = "" // use the host name
 	} else {
-		v.warnInvalidDNSName(c.NodeName)
+		v.warnNodeNameInvalidForDNS(c.NodeName)
 	}
 }
 
-// warnInvalidDNSName warns about names that DNS does not support.
-func (v validator) warnInvalidDNSName(name string) {
+// warnNodeNameInvalidForDNS warns about names that DNS does not support.
+func (v validator) warnNodeNameInvalidForDNS(name string) {
 	switch {
 	case !dnsLabel().MatchString(name):
 		v.addWarning("node_name", "Node name %q will not be discoverable via DNS due to invalid characters. Valid characters include all alpha-numerics and dashes.", name)
@@ -253,8 +253,8 @@ func (v validator) validateAudit() {
 	}
 }
 
-// validateMetricsSinks warns about invalid addresses of metrics servers. The agent starts without them.
-func (v validator) validateMetricsSinks() {
+// warnInvalidMetricsSinks warns about invalid addresses of metrics servers. The agent starts without them.
+func (v validator) warnInvalidMetricsSinks() {
 	t := v.c.Telemetry
 	for _, s := range []struct{ key, network, address string }{
 		{"telemetry.statsd_address", "udp", t.StatsdAddr},
@@ -287,9 +287,9 @@ func (v validator) warnRemoteScriptChecks() {
 	}
 }
 
-// validateNumericRanges rejects the out-of-range values that Consul rejects, and replaces the others with their
+// validateAndFixNumbers rejects the out-of-range values that Consul rejects, and replaces the others with their
 // defaults.
-func (v validator) validateNumericRanges() {
+func (v validator) validateAndFixNumbers() {
 	c := v.c
 	type bound struct {
 		key           string
@@ -353,7 +353,7 @@ func (v validator) validateNumericRanges() {
 	}
 	v.clampRequestSize("limits.kv_max_value_size", &c.Limits.KVMaxValueSize)
 	v.clampRequestSize("limits.txn_max_req_len", &c.Limits.TxnMaxReqLen)
-	v.validateDurations()
+	v.validateAndFixDurations()
 }
 
 // maxRequestSize is the size of the largest value or transaction that fits into one Raft log command.
@@ -367,7 +367,7 @@ func (v validator) clampRequestSize(key string, size *int) {
 	}
 }
 
-func (v validator) validateDurations() {
+func (v validator) validateAndFixDurations() {
 	c := v.c
 	if minimum := 6 * time.Hour; c.ServerRejoinAgeMax < minimum {
 		v.addProblem([]string{"server_rejoin_age_max"}, "choose a longer time", "%v is too short. Must be at least %v", c.ServerRejoinAgeMax, minimum)
@@ -432,7 +432,7 @@ func (v validator) validateNetworkAccess() {
 			v.addProblem([]string{"http_config.block_endpoints"}, "write the path in lower case, without white space around it", "%q would block nothing", p)
 		}
 	}
-	v.validateBrowserAccess()
+	v.validateAllowedHostsAndCORS()
 	if mode := c.UnixSockets.Mode; mode != "" {
 		if n, err := strconv.ParseUint(mode, 8, 32); err != nil || n > 0o777 {
 			v.addProblem([]string{"unix_sockets.mode"}, `write it in octal, like "0770"`, "%q is not a file mode", mode)
@@ -471,8 +471,8 @@ func (v validator) validatePorts() {
 	}
 }
 
-// validateEnumSettings validates settings with a fixed set of values.
-func (v validator) validateEnumSettings() {
+// validateEnumsAndUI validates settings with a fixed set of values.
+func (v validator) validateEnumsAndUI() {
 	c := v.c
 	switch c.RaftLogStore.Backend {
 	case "default", "wal", "":
@@ -497,7 +497,7 @@ func (v validator) validateEnumSettings() {
 		}
 	}
 	// A dev agent always has the UI enabled, so a directory may replace it there.
-	if c.UI.Enabled && c.UI.Dir != "" && c.isSet("ui_config.enabled") && !c.DevMode {
+	if c.UI.Enabled && c.UI.Dir != "" && c.isExplicitlySet("ui_config.enabled") && !c.DevMode {
 		v.addProblem([]string{"ui_config.dir", "ui_config.enabled"}, "keep one of them", "'ui_config.enabled' and 'ui_config.dir' cannot be given together")
 	}
 	switch path := c.UI.ContentPath; {
@@ -513,8 +513,8 @@ func (v validator) validateEnumSettings() {
 	}
 }
 
-// validateBrowserAccess validates the settings that allow web pages to use the HTTP API.
-func (v validator) validateBrowserAccess() {
+// validateAllowedHostsAndCORS validates the settings that allow web pages to use the HTTP API.
+func (v validator) validateAllowedHostsAndCORS() {
 	for _, entry := range v.c.HTTP.AllowedHosts {
 		var err error
 		if strings.Contains(entry, "://") {

@@ -40,17 +40,17 @@ func Bind(fs *pflag.FlagSet) *Flags {
 	f.fragments = fs.StringArray("hcl", nil, "Fragment of HCL that overrides files and flags. May be given several times.")
 	for _, k := range config.Schema().Keys() {
 		if k.Flag != "" {
-			f.bindKeyFlag(k.Flag, k)
+			f.registerSettingFlag(k.Flag, k)
 		}
 	}
-	for _, u := range untypedFlags() {
-		f.bindKeyFlag(u.flag, config.Schema().Key(u.key))
+	for _, u := range flagsWithoutConfigField() {
+		f.registerSettingFlag(u.flag, config.Schema().Key(u.key))
 	}
 	return f
 }
 
-// untypedFlags are the flags of keys that are not fields of Config.
-func untypedFlags() []struct{ flag, key string } {
+// flagsWithoutConfigField are the flags of keys that are not fields of Config.
+func flagsWithoutConfigField() []struct{ flag, key string } {
 	return []struct{ flag, key string }{
 		{"join", "start_join"},
 		{"join-wan", "start_join_wan"},
@@ -62,9 +62,9 @@ func untypedFlags() []struct{ flag, key string } {
 	}
 }
 
-func (f *Flags) bindKeyFlag(name string, k *schema.Key) {
+func (f *Flags) registerSettingFlag(name string, k *schema.Key) {
 	f.keyOf[name] = k.Path
-	v := &keyValue{kind: k.Kind}
+	v := &settingFlagValue{kind: k.Kind}
 	usage := k.Comment
 	if k.Status == schema.Unimplemented {
 		usage += " (accepted; not built yet: " + k.Capability + ")"
@@ -80,7 +80,7 @@ func (f *Flags) Values() []schema.Flag {
 	var list []schema.Flag
 	f.set.Visit(func(flag *pflag.Flag) {
 		if key, ours := f.keyOf[flag.Name]; ours {
-			if v, ok := flag.Value.(*keyValue); ok {
+			if v, ok := flag.Value.(*settingFlagValue); ok {
 				list = append(list, schema.Flag{Name: flag.Name, Key: key, Values: slices.Clone(v.texts)})
 			}
 		}
@@ -128,13 +128,13 @@ func (f *Flags) Fingerprint(files hclfile.FS) uint64 {
 // LoadedFingerprint returns the Fingerprint of the files as the last Load read them. It is safe for concurrent use.
 func (f *Flags) LoadedFingerprint() uint64 { return f.loaded.Load() }
 
-func hashSources(sources []hclfile.File, err error) uint64 {
+func hashSources(sources []hclfile.File, readErr error) uint64 {
 	sum := fnv.New64a()
 	for _, s := range sources {
 		fmt.Fprintf(sum, "%q %q\n", s.Name, s.Data)
 	}
-	if err != nil {
-		fmt.Fprint(sum, err)
+	if readErr != nil {
+		fmt.Fprint(sum, readErr)
 	}
 	return sum.Sum64()
 }
@@ -157,16 +157,16 @@ func (p pathsValue) String() string {
 func (p pathsValue) Set(s string) error { *p.paths = append(*p.paths, s); return nil }
 func (p pathsValue) Type() string       { return "path" }
 
-// keyValue is the flag value of one key. If possible it is validated while parsing, so that an
+// settingFlagValue is the flag value of one key. If possible it is validated while parsing, so that an
 // error is reported for the flag.
-type keyValue struct {
+type settingFlagValue struct {
 	kind  schema.Kind
 	texts []string
 }
 
-func (v *keyValue) String() string { return strings.Join(v.texts, ",") }
+func (v *settingFlagValue) String() string { return strings.Join(v.texts, ",") }
 
-func (v *keyValue) Set(s string) error {
+func (v *settingFlagValue) Set(s string) error {
 	var err error
 	switch v.kind {
 	case schema.Bool:
@@ -187,7 +187,7 @@ func (v *keyValue) Set(s string) error {
 	return err
 }
 
-func (v *keyValue) Type() string {
+func (v *settingFlagValue) Type() string {
 	switch v.kind {
 	case schema.Bool:
 		return "bool"

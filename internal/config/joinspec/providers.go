@@ -22,7 +22,7 @@ var providers = map[string]providerSpec{
 		secret: []string{"access_key_id", "secret_access_key", "session_token"},
 		check: func(e Entry) error {
 			if s := e.Get("service"); s != "" && s != "ec2" {
-				return fmt.Errorf("service=%s is not built in: write %s", s, e.execSuggestion())
+				return fmt.Errorf("service=%s is not built in: write %s", s, e.suggestExecProvider())
 			}
 			if err := e.checkEnumArgument("addr_type", "private_v4", "public_v4", "public_v6"); err != nil {
 				return err
@@ -82,7 +82,7 @@ func (e Entry) validate() error {
 	}
 	p, ok := providers[e.Provider()]
 	if !ok {
-		return fmt.Errorf("provider %s is not built in: write %s", e.Provider(), e.execSuggestion())
+		return fmt.Errorf("provider %s is not built in: write %s", e.Provider(), e.suggestExecProvider())
 	}
 	return p.check(e)
 }
@@ -99,9 +99,9 @@ func (e Entry) UnknownArguments() []string {
 	return names
 }
 
-// execSuggestion returns an entry that runs the go-discover binary, which supports all providers. It contains ellipses
+// suggestExecProvider returns an entry that runs the go-discover binary, which supports all providers. It contains ellipses
 // instead of values.
-func (e Entry) execSuggestion() string {
+func (e Entry) suggestExecProvider() string {
 	var b strings.Builder
 	b.WriteString(`provider=exec command="discover addrs provider=` + e.Provider())
 	for _, a := range e.arguments {

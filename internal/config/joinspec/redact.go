@@ -37,7 +37,7 @@ func (e Entry) RedactSecrets(text string) string {
 	}
 	command := e.Command()
 	arguments := command[min(1, len(command)):]
-	secrets = append(secrets, secretWords(arguments)...)
+	secrets = append(secrets, possiblySecretWords(arguments)...)
 	secrets = append(secrets, secretPart().FindAllString(strings.Join(secrets, " "), -1)...)
 	for _, a := range arguments {
 		if strings.Contains(a, " ") { // in quotes: the words belong together
@@ -56,14 +56,14 @@ func (e Entry) RedactSecrets(text string) string {
 	return strings.NewReplacer(pairs...).Replace(text)
 }
 
-// secretWords returns the words of a command's arguments that may be secret.
-func secretWords(arguments []string) []string {
+// possiblySecretWords returns the words of a command's arguments that may be secret.
+func possiblySecretWords(arguments []string) []string {
 	var secrets []string
 	afterOption := false
 	for word := range strings.FieldsSeq(strings.Join(arguments, " ")) {
 		name, value, named := strings.Cut(strings.TrimRight(word, "="), "=") // base64 may end with "="
 		switch {
-		case named && !isPublic(name):
+		case named && !isNonSecretArgName(name):
 			secrets = append(secrets, value)
 		case !named && (afterOption || !plainWord().MatchString(word)):
 			secrets = append(secrets, optionName().ReplaceAllString(word, ""))
@@ -73,8 +73,8 @@ func secretWords(arguments []string) []string {
 	return secrets
 }
 
-// isPublic reports whether providers use a name for data that is not secret.
-func isPublic(name string) bool {
+// isNonSecretArgName reports whether providers use a name for data that is not secret.
+func isNonSecretArgName(name string) bool {
 	name = strings.ReplaceAll(strings.TrimLeft(name, "-"), "-", "_")
 	if name == "provider" {
 		return true

@@ -12,10 +12,10 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/hclfile"
 )
 
-// checkObject checks the members of an object whose key is k and whose path is prefix. quiet means that the warning
-// about a missing capability was already given; if collect is false (definitions in lists), no settings are stored. If
-// a member is given twice, the last one is used.
-func (r *Reader) checkObject(k *Key, o hclfile.Object, prefix string, quiet, collect bool) {
+// validateAndStoreObject validates the members of an object whose key is k and whose path is prefix.
+// skipNoEffectWarning means that the warning about a missing capability was already given; store is false for
+// definitions in lists. If a member is given twice, the last one is used.
+func (r *Reader) validateAndStoreObject(k *Key, o hclfile.Object, prefix string, skipNoEffectWarning, store bool) {
 	last := k.lastIndexByName(o)
 	for i, m := range o {
 		name := k.canonicalMemberName(m.Key)
@@ -34,7 +34,7 @@ func (r *Reader) checkObject(k *Key, o hclfile.Object, prefix string, quiet, col
 		if m.Value.Data == nil {
 			continue // null does not change the setting
 		}
-		r.checkMember(child, m.KeyAt, m.Value, path, quiet, collect)
+		r.validateAndStoreMember(child, m.KeyAt, m.Value, path, skipNoEffectWarning, store)
 	}
 }
 
@@ -54,18 +54,18 @@ func (r *Reader) reportUnknownKey(parent *Key, m hclfile.Member, path string) {
 	r.out.AddProblem(m.KeyAt, path, advice, "invalid config key")
 }
 
-// checkMember checks one key and its value.
-func (r *Reader) checkMember(k *Key, keyAt hclfile.Origin, v hclfile.Value, path string, quiet, collect bool) {
+// validateAndStoreMember validates one key and its value, and stores the setting if store is true.
+func (r *Reader) validateAndStoreMember(k *Key, keyAt hclfile.Origin, v hclfile.Value, path string, skipNoEffectWarning, store bool) {
 	switch k.Status {
 	case Supported:
-		r.checkValueType(k, v, path, false, quiet, collect)
+		r.convertAndStoreValue(k, v, path, false, skipNoEffectWarning, store)
 	case Unimplemented, Ignored:
-		if !quiet && !isNoOpValue(k, v) {
+		if !skipNoEffectWarning && !isNoOpValue(k, v) {
 			r.out.Warn(keyAt, path, "%s", noEffectWarning(k, v))
 		}
-		r.checkValueType(k, v, path, false, true, collect)
+		r.convertAndStoreValue(k, v, path, false, true, store)
 	case Deprecated:
-		r.checkDeprecatedKey(k, keyAt, v, path, collect)
+		r.warnAndMapDeprecatedKey(k, keyAt, v, path, store)
 	case Enterprise:
 		if !isNoOpValue(k, v) {
 			r.out.Warn(keyAt, path, "%q is a Consul Enterprise configuration and will have no effect", k.baseName())
@@ -97,28 +97,28 @@ func noEffectWarning(k *Key, v hclfile.Value) string {
 	return text
 }
 
-// checkDeprecatedKey checks a deprecated key and stores its value under the new one.
-func (r *Reader) checkDeprecatedKey(k *Key, keyAt hclfile.Origin, v hclfile.Value, path string, collect bool) {
+// warnAndMapDeprecatedKey checks a deprecated key and stores its value under the new one.
+func (r *Reader) warnAndMapDeprecatedKey(k *Key, keyAt hclfile.Origin, v hclfile.Value, path string, store bool) {
 	target := r.schema.byPath[k.Replaced]
 	if target == nil {
 		r.out.Warn(keyAt, path, "The '%s' field is deprecated and has no effect.", path)
 		return
 	}
 	text := fmt.Sprintf("The '%s' field is deprecated. Use the '%s' field instead.", path, k.Replaced)
-	if missing, _ := requestedProtection(target.Path); target.Status == Unimplemented && missing == "" && !isNoOpValue(target, v) {
+	if missing, _ := unsupportedSecurityFeature(target.Path); target.Status == Unimplemented && missing == "" && !isNoOpValue(target, v) {
 		text += " This version of ctl does not have " + target.Capability + " yet: it has no effect."
 	}
 	r.out.Warn(keyAt, path, "%s", text)
 	if s, ok := v.Data.(string); ok && k.rename[s] != "" {
 		v.Data = k.rename[s]
 	}
-	if s, ok := r.convertValue(k, v, path); ok && collect {
+	if s, ok := r.convertValue(k, v, path); ok && store {
 		r.settings = append(r.settings, Setting{Key: target, Old: true, Data: s, At: v.At})
 	}
 }
 
-// checkValueType checks v against k's type.
-func (r *Reader) checkValueType(k *Key, v hclfile.Value, path string, old, quiet, collect bool) {
+// convertAndStoreValue converts v to k's type, and stores the setting if store is true.
+func (r *Reader) convertAndStoreValue(k *Key, v hclfile.Value, path string, isDeprecatedName, skipNoEffectWarning, store bool) {
 	switch k.Kind {
 	case Object, FreeForm:
 		v = unwrapSingleton(v)
@@ -136,14 +136,14 @@ func (r *Reader) checkValueType(k *Key, v hclfile.Value, path string, old, quiet
 		case !ok:
 			r.reportWrongType(k, v, path)
 		default:
-			r.checkObject(k, o, path+".", quiet, collect && k.definition == 0)
-			if collect && k.appendTo != "" {
+			r.validateAndStoreObject(k, o, path+".", skipNoEffectWarning, store && k.definition == 0)
+			if store && k.appendTo != "" {
 				r.settings = append(r.settings, Setting{Key: r.schema.byPath[k.appendTo], Data: []Definition{newDefinition(k, v)}, At: v.At})
 			}
 		}
 	case Objects:
-		r.checkObjectList(k, v, path, quiet)
-		if list, ok := v.Data.([]hclfile.Value); ok && collect && k.field != nil {
+		r.validateDefinitionList(k, v, path, skipNoEffectWarning)
+		if list, ok := v.Data.([]hclfile.Value); ok && store && k.field != nil {
 			data := []Definition{}
 			for _, e := range list {
 				if e.Data != nil {
@@ -153,14 +153,14 @@ func (r *Reader) checkValueType(k *Key, v hclfile.Value, path string, old, quiet
 			r.settings = append(r.settings, Setting{Key: k, Data: data, At: v.At})
 		}
 	default:
-		if data, ok := r.convertValue(k, v, path); ok && collect {
-			r.settings = append(r.settings, Setting{Key: k, Old: old, Data: data, At: v.At})
+		if data, ok := r.convertValue(k, v, path); ok && store {
+			r.settings = append(r.settings, Setting{Key: k, Old: isDeprecatedName, Data: data, At: v.At})
 		}
 	}
 }
 
-// checkObjectList checks a list of definitions.
-func (r *Reader) checkObjectList(k *Key, v hclfile.Value, path string, quiet bool) {
+// validateDefinitionList checks a list of definitions.
+func (r *Reader) validateDefinitionList(k *Key, v hclfile.Value, path string, skipNoEffectWarning bool) {
 	list, ok := v.Data.([]hclfile.Value)
 	if !ok {
 		r.reportWrongType(k, v, path)
@@ -169,7 +169,7 @@ func (r *Reader) checkObjectList(k *Key, v hclfile.Value, path string, quiet boo
 	for i, e := range list {
 		at := fmt.Sprintf("%s[%d]", path, i)
 		if o, ok := e.Data.(hclfile.Object); ok {
-			r.checkObject(k, o, at+".", quiet, false)
+			r.validateAndStoreObject(k, o, at+".", skipNoEffectWarning, false)
 		} else if e.Data != nil {
 			r.out.AddProblem(e.At, at, "", "expected an object, got %s", e.Describe())
 		}

@@ -1,7 +1,7 @@
 package schema
 
-// serviceRows returns the keys of a service definition. Source: the service definition reference.
-func serviceRows() []keySpec {
+// serviceKeySpecs returns the keys of a service definition. Source: the service definition reference.
+func serviceKeySpecs() []keySpec {
 	rows := []keySpec{
 		{"id", String, reloadYes, "", "Id, unique on this agent."},
 		{"service_id", String, reloadYes, "", "Other name of id."},
@@ -72,8 +72,8 @@ func serviceRows() []keySpec {
 	return rows
 }
 
-// watchRows returns the keys of a watch. Source: the watches reference.
-func watchRows() []keySpec {
+// watchKeySpecs returns the keys of a watch. Source: the watches reference.
+func watchKeySpecs() []keySpec {
 	return []keySpec{
 		{"type", String, reloadYes, "", "Type of the watch: key, keyprefix, services, nodes, service, checks, connect_roots, connect_leaf or agent_service."},
 		{"key", String, reloadYes, "", "Key, of type key."},
@@ -100,8 +100,8 @@ func watchRows() []keySpec {
 	}
 }
 
-// mirrorRows returns the keys of a KV mirror.
-func mirrorRows() []keySpec {
+// kvMirrorKeySpecs returns the keys of a KV mirror.
+func kvMirrorKeySpecs() []keySpec {
 	return []keySpec{
 		{"datacenter", String, reloadYes, "", "Datacenter to copy from."},
 		{"prefix", String, reloadYes, "", "Beginning of the keys to copy, such as config/."},
@@ -110,8 +110,8 @@ func mirrorRows() []keySpec {
 	}
 }
 
-// checkRows returns the keys of a check definition.
-func checkRows() []keySpec {
+// healthCheckKeySpecs returns the keys of a check definition.
+func healthCheckKeySpecs() []keySpec {
 	return []keySpec{
 		{"id", String, reloadYes, "", "Id, unique on this agent."},
 		{"check_id", String, reloadYes, "", "Other name of id."},

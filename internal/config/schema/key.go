@@ -143,11 +143,11 @@ func (k *Key) lastIndexByName(o hclfile.Object) map[string]int {
 }
 
 // baseName returns the last part of the path.
-func (k *Key) baseName() string { return k.Path[lastSeparatorIndex(k.Path)+1:] }
+func (k *Key) baseName() string { return k.Path[lastPathDotIndex(k.Path)+1:] }
 
-// lastSeparatorIndex returns the index of the dot before the last name of a path, or -1. A dot before a digit
+// lastPathDotIndex returns the index of the dot before the last name of a path, or -1. A dot before a digit
 // is part of the name: disable_compat_1.9.
-func lastSeparatorIndex(path string) int {
+func lastPathDotIndex(path string) int {
 	for i := len(path) - 2; i >= 0; i-- {
 		if path[i] == '.' && (path[i+1] < '0' || path[i+1] > '9') {
 			return i

@@ -16,16 +16,16 @@ func rejectUnsafeToIgnore(settings []Setting, out *hclfile.Report) {
 		if last[s.Key.Path].At != s.At { // overridden by a later source
 			continue
 		}
-		if missing, advice := requestedProtection(s.Key.Path); missing != "" && !isZero(s.Data) {
+		if missing, advice := unsupportedSecurityFeature(s.Key.Path); missing != "" && !isZero(s.Data) {
 			out.RemoveWarnings(s.Key.Path)
 			out.AddProblem(s.At, s.Key.Path, advice, "requires %s, which this version of ctl does not support yet; ctl does not start, because it would run without that protection", missing)
 		}
 	}
 }
 
-// requestedProtection returns the protection that a key requests, and the advice to run without it.
+// unsupportedSecurityFeature returns the protection that a key requests, and the advice to run without it.
 // Both are empty for other keys.
-func requestedProtection(path string) (missing, advice string) {
+func unsupportedSecurityFeature(path string) (missing, advice string) {
 	const removeIt = "remove it to run without TLS, for example inside a private network"
 	switch {
 	case path == "auto_config.enabled", path == "auto_config.authorization.enabled":

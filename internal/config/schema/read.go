@@ -70,7 +70,7 @@ func (r *Reader) ReadFile(f hclfile.File) {
 		r.out.Warn(v.At, "", "this file contains no configuration keys: it is ignored")
 		return
 	}
-	r.checkObject(r.schema.root, o, "", false, true)
+	r.validateAndStoreObject(r.schema.root, o, "", false, true)
 }
 
 // hasNoConfigKeys reports whether none of the object's keys is a configuration key, or similar to one.
@@ -105,7 +105,7 @@ func (r *Reader) ReadFlags(flags []Flag, lists bool) {
 			r.out.AddProblem(at, f.Key, "", "%s", err.Error())
 			continue
 		}
-		r.checkMember(k, at, v, f.Key, false, true)
+		r.validateAndStoreMember(k, at, v, f.Key, false, true)
 	}
 }
 

@@ -10,20 +10,20 @@ import (
 // JSONSchema returns the JSON Schema (draft 2020-12) of a configuration file, for editors. Old names
 // are included and marked as deprecated.
 func (s *Schema) JSONSchema() ([]byte, error) {
-	root := schemaObject(s.root)
+	root := jsonSchemaForObject(s.root)
 	root["$schema"] = "https://json-schema.org/draft/2020-12/schema"
 	root["title"] = "ctl agent configuration"
 	root["$defs"] = map[string]any{
-		"service": schemaObject(s.definitions[serviceDefinition]),
-		"check":   schemaObject(s.definitions[checkDefinition]),
-		"watch":   schemaObject(s.definitions[watchDefinition]),
-		"mirror":  schemaObject(s.definitions[mirrorDefinition]),
+		"service": jsonSchemaForObject(s.definitions[serviceDefinition]),
+		"check":   jsonSchemaForObject(s.definitions[checkDefinition]),
+		"watch":   jsonSchemaForObject(s.definitions[watchDefinition]),
+		"mirror":  jsonSchemaForObject(s.definitions[mirrorDefinition]),
 	}
 	out, err := json.MarshalIndent(root, "", "  ")
 	return append(out, '\n'), err
 }
 
-func schemaObject(k *Key) map[string]any {
+func jsonSchemaForObject(k *Key) map[string]any {
 	properties := map[string]any{}
 	for _, c := range k.children {
 		properties[c.baseName()] = jsonSchemaForKey(c)
@@ -32,8 +32,8 @@ func schemaObject(k *Key) map[string]any {
 }
 
 func jsonSchemaForKey(k *Key) map[string]any {
-	s := schemaType(k)
-	s["description"] = k.Comment + statusNote(k)
+	s := jsonSchemaForType(k)
+	s["description"] = k.Comment + supportStatusNote(k)
 	if k.Status == Deprecated {
 		s["deprecated"] = true
 	}
@@ -43,7 +43,7 @@ func jsonSchemaForKey(k *Key) map[string]any {
 	return s
 }
 
-func schemaType(k *Key) map[string]any {
+func jsonSchemaForType(k *Key) map[string]any {
 	str := map[string]any{"type": "string"}
 	switch k.Kind {
 	case Bool:
@@ -62,15 +62,15 @@ func schemaType(k *Key) map[string]any {
 		return map[string]any{"type": "object", "additionalProperties": str}
 	case Object:
 		if k.definition != 0 {
-			return schemaDefinition(k)
+			return jsonSchemaForDefinition(k)
 		}
-		object := schemaObject(k)
+		object := jsonSchemaForObject(k)
 		if k.named {
-			object["additionalProperties"] = schemaObject(k)
+			object["additionalProperties"] = jsonSchemaForObject(k)
 		}
 		return object
 	case Objects:
-		return map[string]any{"type": "array", "items": schemaDefinition(k)}
+		return map[string]any{"type": "array", "items": jsonSchemaForDefinition(k)}
 	case FreeForm:
 		return map[string]any{"type": "object"}
 	default:
@@ -78,7 +78,7 @@ func schemaType(k *Key) map[string]any {
 	}
 }
 
-func schemaDefinition(k *Key) map[string]any {
+func jsonSchemaForDefinition(k *Key) map[string]any {
 	switch k.definition {
 	case serviceDefinition:
 		return map[string]any{"$ref": "#/$defs/service"}
@@ -91,7 +91,7 @@ func schemaDefinition(k *Key) map[string]any {
 	case FreeForm:
 		return map[string]any{"type": "object"}
 	default:
-		return schemaObject(k)
+		return jsonSchemaForObject(k)
 	}
 }
 
@@ -102,11 +102,11 @@ func jsonDefault(k *Key) any {
 	return k.DefaultValue()
 }
 
-// statusNote returns the text that the reference adds for keys that have no effect or are rejected.
-func statusNote(k *Key) string {
+// supportStatusNote returns the text that the reference adds for keys that have no effect or are rejected.
+func supportStatusNote(k *Key) string {
 	switch k.Status {
 	case Unimplemented:
-		if missing, _ := requestedProtection(k.Path); missing != "" {
+		if missing, _ := unsupportedSecurityFeature(k.Path); missing != "" {
 			return " Refused: the agent does not start, because it does not support " + k.Capability + " yet."
 		}
 		return " Accepted with a warning: ctl does not support " + k.Capability + " yet."
@@ -141,7 +141,7 @@ func (s *Schema) MarkdownReference() []byte {
 		b.WriteString("| Key | Type | Default | Flag | Reload | Description |\n|---|---|---|---|---|---|\n")
 		for _, k := range s.all {
 			if section.has(k) {
-				b.WriteString(referenceRow(k))
+				b.WriteString(markdownReferenceRow(k))
 			}
 		}
 	}
@@ -173,7 +173,7 @@ templates such as {{ GetInterfaceIP "eth0" }}. Keys marked "Reload" take effect
 with ctl reload or SIGHUP; all others need a restart.
 `
 
-func referenceRow(k *Key) string {
+func markdownReferenceRow(k *Key) string {
 	def := k.Derived
 	if k.Default != "" {
 		def = "`" + k.Default + "`"
@@ -185,7 +185,7 @@ func referenceRow(k *Key) string {
 	if k.Reload {
 		reload = "yes"
 	}
-	comment := strings.ReplaceAll(k.Comment+statusNote(k), "|", `\|`)
+	comment := strings.ReplaceAll(k.Comment+supportStatusNote(k), "|", `\|`)
 	return fmt.Sprintf("| `%s` | %s | %s | %s | %s | %s |\n", k.Path, typeName(k.Kind), def, flag, reload, comment)
 }
 

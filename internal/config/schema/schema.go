@@ -52,18 +52,18 @@ type Schema struct {
 func New(settings reflect.Type, comments map[string]string) *Schema {
 	s := &Schema{root: &Key{Kind: Object}, byPath: map[string]*Key{}, comments: comments}
 	s.definitions = map[Kind]*Key{serviceDefinition: {Kind: Object}, checkDefinition: {Kind: Object}, watchDefinition: {Kind: Object}, mirrorDefinition: {Kind: Object}}
-	s.addDefinitionKeys(serviceDefinition, serviceRows())
-	s.addDefinitionKeys(checkDefinition, checkRows())
-	s.addDefinitionKeys(watchDefinition, watchRows())
-	s.addDefinitionKeys(mirrorDefinition, mirrorRows())
-	s.addFields(settings, "", nil)
+	s.addDefinitionKeys(serviceDefinition, serviceKeySpecs())
+	s.addDefinitionKeys(checkDefinition, healthCheckKeySpecs())
+	s.addDefinitionKeys(watchDefinition, watchKeySpecs())
+	s.addDefinitionKeys(mirrorDefinition, kvMirrorKeySpecs())
+	s.addKeysFromStruct(settings, "", nil)
 	s.addSingularKey("service", "services", serviceDefinition, "A service this agent registers, beside those of services.")
 	s.addSingularKey("check", "checks", checkDefinition, "A health check of this agent, beside those of checks.")
 	for _, g := range unsupportedKeyGroups() {
-		s.addGroup(g)
+		s.addUnsupportedKeys(g)
 	}
 	for _, a := range deprecatedAliases() {
-		s.addKey(&Key{Path: a.old, Kind: a.kind, Status: Deprecated, Replaced: a.key, rename: a.value, Comment: aliasComment(a.key)})
+		s.addKey(&Key{Path: a.old, Kind: a.kind, Status: Deprecated, Replaced: a.key, rename: a.value, Comment: deprecatedAliasDoc(a.key)})
 	}
 	return s
 }
@@ -75,8 +75,8 @@ func (s *Schema) Keys() []*Key { return slices.Clone(s.all) }
 // Key returns the key with a path, such as ports.http, or nil if there is none.
 func (s *Schema) Key(path string) *Key { return s.byPath[path] }
 
-// aliasComment returns the comment of an old name.
-func aliasComment(newName string) string {
+// deprecatedAliasDoc returns the comment of an old name.
+func deprecatedAliasDoc(newName string) string {
 	if newName == "" {
 		return "Old setting without meaning."
 	}
@@ -89,7 +89,7 @@ func (s *Schema) addKey(k *Key) {
 		panic("config: key " + k.Path + " is in the tables twice")
 	}
 	parent := s.root
-	if i := lastSeparatorIndex(k.Path); i >= 0 {
+	if i := lastPathDotIndex(k.Path); i >= 0 {
 		if parent = s.byPath[k.Path[:i]]; parent == nil {
 			panic("config: key " + k.Path + " has no parent in the tables")
 		}
@@ -99,8 +99,8 @@ func (s *Schema) addKey(k *Key) {
 	s.all = append(s.all, k)
 }
 
-// addGroup adds keys without a field.
-func (s *Schema) addGroup(g keyGroup) {
+// addUnsupportedKeys adds keys without a field.
+func (s *Schema) addUnsupportedKeys(g keyGroup) {
 	if g.status == Supported {
 		g.status = Unimplemented
 	}
@@ -116,8 +116,8 @@ func (s *Schema) addGroup(g keyGroup) {
 	}
 }
 
-// addFields adds the typed keys for the fields of a struct.
-func (s *Schema) addFields(t reflect.Type, prefix string, index []int) {
+// addKeysFromStruct adds the typed keys for the fields of a struct.
+func (s *Schema) addKeysFromStruct(t reflect.Type, prefix string, parentFieldIndex []int) {
 	for i := range t.NumField() {
 		f := t.Field(i)
 		name := f.Tag.Get("key")
@@ -129,7 +129,7 @@ func (s *Schema) addFields(t reflect.Type, prefix string, index []int) {
 			Derived: f.Tag.Get("derived"), Flag: f.Tag.Get("flag"), Reload: f.Tag.Get("reload") == "yes",
 			Secret: f.Tag.Get("secret") == "yes", off: strings.Fields(f.Tag.Get("off")),
 			named: f.Tag.Get("named") == "yes",
-			field: append(slices.Clone(index), i), Debug: f.Tag.Get("debug"), Comment: s.comments[t.Name()+"."+f.Name],
+			field: append(slices.Clone(parentFieldIndex), i), Debug: f.Tag.Get("debug"), Comment: s.comments[t.Name()+"."+f.Name],
 		}
 		if name := f.Tag.Get("definition"); name != "" {
 			s.setDefinitionType(k, map[string]Kind{"service": serviceDefinition, "check": checkDefinition, "watch": watchDefinition, "mirror": mirrorDefinition, "entry": FreeForm}[name])
@@ -140,18 +140,18 @@ func (s *Schema) addFields(t reflect.Type, prefix string, index []int) {
 		if k.Debug == "" {
 			k.Debug = f.Name
 			if t.Name() != "Config" {
-				k.Debug = debugSection(t.Name()) + f.Name
+				k.Debug = debugConfigPrefix(t.Name()) + f.Name
 			}
 		}
 		s.addKey(k)
 		if k.Kind == Object {
-			s.addFields(f.Type, k.Path+".", k.field)
+			s.addKeysFromStruct(f.Type, k.Path+".", k.field)
 		}
 	}
 }
 
-// debugSection returns the prefix of the field's name in DebugConfig.
-func debugSection(typeName string) string {
+// debugConfigPrefix returns the prefix of the field's name in DebugConfig.
+func debugConfigPrefix(typeName string) string {
 	if typeName == "Telemetry" {
 		return "Telemetry."
 	}

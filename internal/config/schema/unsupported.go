@@ -17,12 +17,12 @@ func unsupportedKeyGroups() []keyGroup {
 		{status: Ignored, capability: "not needed, because a server's certificate is valid for server.<datacenter>.<domain>", rows: []keySpec{
 			{"server_name", String, reloadNo, "", "Name in this server's certificate."},
 		}},
-		{capability: "automatic configuration", rows: autoConfigRows()},
+		{capability: "automatic configuration", rows: autoConfigKeySpecs()},
 		{
 			capability: "connections of servers through mesh gateways",
 			instead: "let the servers of all datacenters reach each other at ports.server and ports.serf_wan, or make separate clusters and peer " +
 				"them, which works through mesh gateways",
-			rows: connectRows(),
+			rows: gatewayFederationKeySpecs(),
 		},
 		{capability: "charts in the web UI", rows: []keySpec{
 			{"ui_config.metrics_provider", String, reloadYes, "", "Source of the UI's charts."},
@@ -63,9 +63,9 @@ func unsupportedKeyGroups() []keyGroup {
 			{"connect.proxy", FreeForm, reloadNo, "", "Proxies that the agent starts. Removed in Consul 1.6."},
 			{"connect.proxy_defaults", FreeForm, reloadNo, "", "Settings of proxies that the agent starts. Removed in Consul 1.6."},
 		}},
-		{status: Ignored, capability: "Circonus, which ctl does not have", rows: circonusRows()},
-		{status: Ignored, capability: "a constant of the agent, for tests only", rows: internalRows()},
-		{status: Ignored, capability: "not needed, because the leader saves the snapshots itself", rows: snapshotProcessRows()},
+		{status: Ignored, capability: "Circonus, which ctl does not have", rows: circonusKeySpecs()},
+		{status: Ignored, capability: "a constant of the agent, for tests only", rows: testOnlyKeySpecs()},
+		{status: Ignored, capability: "not needed, because the leader saves the snapshots itself", rows: snapshotProcessKeySpecs()},
 		{capability: "snapshots in other stores than directories and S3", rows: []keySpec{
 			{"snapshot_agent.azure_blob_storage", FreeForm, reloadYes, "", "Snapshots in Azure."},
 			{"snapshot_agent.google_storage", FreeForm, reloadYes, "", "Snapshots in Google's cloud."},
@@ -73,7 +73,7 @@ func unsupportedKeyGroups() []keyGroup {
 		{capability: "snapshots that replace each other", rows: []keySpec{
 			{"snapshot_agent.aws_storage.s3_static_snapshot_name", String, reloadYes, "", "Name of the only snapshot in the bucket."},
 		}},
-		{status: Enterprise, rows: enterpriseRows()},
+		{status: Enterprise, rows: enterpriseKeySpecs()},
 		{status: Forbidden, capability: "admin partitions are a Consul Enterprise feature: without them this agent would not be isolated", rows: []keySpec{
 			{"partition", String, reloadNo, "default", "Admin partition."},
 		}},
@@ -88,7 +88,7 @@ func unsupportedKeyGroups() []keyGroup {
 	}
 }
 
-func autoConfigRows() []keySpec {
+func autoConfigKeySpecs() []keySpec {
 	const static = "auto_config.authorization.static"
 	return []keySpec{
 		{"auto_config", Object, reloadNo, "", "Configuration of clients from the servers."},
@@ -119,7 +119,7 @@ func autoConfigRows() []keySpec {
 	}
 }
 
-func connectRows() []keySpec {
+func gatewayFederationKeySpecs() []keySpec {
 	return []keySpec{
 		{"connect.enable_mesh_gateway_wan_federation", Bool, reloadNo, "false", "Join datacenters through mesh gateways."},
 		{"primary_gateways", Strings, reloadNo, "", "Mesh gateways of the primary datacenter."},
@@ -127,8 +127,8 @@ func connectRows() []keySpec {
 	}
 }
 
-// snapshotProcessRows returns the settings of Consul's snapshot agent that concern its own process.
-func snapshotProcessRows() []keySpec {
+// snapshotProcessKeySpecs returns the settings of Consul's snapshot agent that concern its own process.
+func snapshotProcessKeySpecs() []keySpec {
 	const p = "snapshot_agent."
 	return []keySpec{
 		{p + "http_addr", String, reloadYes, "", "Agent that saves the snapshots."},
@@ -151,7 +151,7 @@ func snapshotProcessRows() []keySpec {
 	}
 }
 
-func circonusRows() []keySpec {
+func circonusKeySpecs() []keySpec {
 	var rows []keySpec
 	for _, k := range []struct{ name, comment string }{
 		{"api_token", "API token."},
@@ -173,7 +173,7 @@ func circonusRows() []keySpec {
 	return rows
 }
 
-func internalRows() []keySpec {
+func testOnlyKeySpecs() []keySpec {
 	return []keySpec{
 		{"ae_interval", Duration, reloadNo, "1m", "Interval between full comparisons with the catalog."},
 		{"check_reap_interval", Duration, reloadNo, "30s", "Interval of the check for services to deregister."},
@@ -184,7 +184,7 @@ func internalRows() []keySpec {
 	}
 }
 
-func enterpriseRows() []keySpec {
+func enterpriseKeySpecs() []keySpec {
 	return []keySpec{
 		{"read_replica", Bool, reloadNo, "false", "Server that is not a voter."},
 		{"non_voting_server", Bool, reloadNo, "false", "Old name of read_replica."},
