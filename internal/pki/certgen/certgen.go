@@ -91,7 +91,7 @@ func NewCA(o CAOptions) (*CA, error) {
 	if o.CommonName == "" {
 		o.CommonName = "Consul Agent CA " + serial.String()
 	}
-	id, err := keyID(key.Public())
+	id, err := hashPublicKey(key.Public())
 	if err != nil {
 		return nil, err
 	}
@@ -187,7 +187,7 @@ func (a *CA) Issue(o Options) (certPEM, keyPEM []byte, err error) {
 	if err != nil {
 		return nil, nil, err
 	}
-	id, err := keyID(key.Public())
+	id, err := hashPublicKey(key.Public())
 	if err != nil {
 		return nil, nil, err
 	}
@@ -322,8 +322,8 @@ func randomSerialNumber() (*big.Int, error) {
 	return n.Add(n, big.NewInt(1)), nil // positive, as RFC 5280 requires
 }
 
-// keyID returns the SHA-256 of the public key.
-func keyID(pub crypto.PublicKey) ([]byte, error) {
+// hashPublicKey returns the SHA-256 of the public key.
+func hashPublicKey(pub crypto.PublicKey) ([]byte, error) {
 	der, err := x509.MarshalPKIXPublicKey(pub)
 	if err != nil {
 		return nil, fmt.Errorf("encode the public key: %w", err)

@@ -51,7 +51,7 @@ func Describe(c *x509.Certificate) Description {
 			usage x509.ExtKeyUsage
 			name  string
 		}{{x509.ExtKeyUsageServerAuth, "server"}, {x509.ExtKeyUsageClientAuth, "client"}} {
-			if hasUsage(c, u.usage) {
+			if allowsExtKeyUsage(c, u.usage) {
 				d.Usages = append(d.Usages, u.name)
 			}
 		}
@@ -60,9 +60,9 @@ func Describe(c *x509.Certificate) Description {
 	return d
 }
 
-// hasUsage reports whether a certificate allows a usage. Without extended usages it allows all: RFC
+// allowsExtKeyUsage reports whether a certificate allows a usage. Without extended usages it allows all: RFC
 // 5280, 4.2.1.12.
-func hasUsage(c *x509.Certificate, usage x509.ExtKeyUsage) bool {
+func allowsExtKeyUsage(c *x509.Certificate, usage x509.ExtKeyUsage) bool {
 	if len(c.ExtKeyUsage) == 0 && len(c.UnknownExtKeyUsage) == 0 {
 		return true
 	}
@@ -92,7 +92,7 @@ func describeRoles(c *x509.Certificate) []string {
 		}
 		switch Role(role) {
 		case Server:
-			if hasUsage(c, x509.ExtKeyUsageServerAuth) && hasUsage(c, x509.ExtKeyUsageClientAuth) {
+			if allowsExtKeyUsage(c, x509.ExtKeyUsageServerAuth) && allowsExtKeyUsage(c, x509.ExtKeyUsageClientAuth) {
 				all = append(all, fmt.Sprintf("server of datacenter %s: can take part in Raft and answer agents (domain %s)", dc, domain))
 			} else {
 				all = append(all, fmt.Sprintf("has the name of a server of datacenter %s, but not both usages a server needs", dc))

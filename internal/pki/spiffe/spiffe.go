@@ -129,7 +129,7 @@ func validateName(field, name string) error {
 
 // Parse parses a SPIFFE ID. It accepts only the canonical form that String returns. It fails as Invalid.
 func Parse(text string) (ID, error) {
-	i, err := parseLenient(text)
+	i, err := parseNonCanonical(text)
 	if err == nil && i.String() != text {
 		err = failure.Newf(failure.Invalid, "it must be written as %q", i.String())
 	}
@@ -139,7 +139,7 @@ func Parse(text string) (ID, error) {
 	return i, nil
 }
 
-func parseLenient(text string) (ID, error) {
+func parseNonCanonical(text string) (ID, error) {
 	if len(text) > maxURIBytes {
 		return ID{}, failure.Newf(failure.Invalid, "longer than %d bytes", maxURIBytes)
 	}

@@ -82,19 +82,19 @@ func (l loader) load(s Settings) (m certBundle, warnings []string, err error) {
 	return m, warnings, nil
 }
 
-func (l loader) readFile(key, file string) ([]byte, error) {
+func (l loader) readFile(settingName, file string) ([]byte, error) {
 	data, err := os.ReadFile(file)
 	if err != nil {
-		return nil, l.wrapReadError(key, err)
+		return nil, l.wrapReadError(settingName, err)
 	}
 	return data, nil
 }
 
-func (l loader) wrapReadError(key string, err error) error {
+func (l loader) wrapReadError(settingName string, err error) error {
 	if errors.Is(err, fs.ErrPermission) {
-		return fmt.Errorf("%s.%s: %w; give the agent's user read permission", l.name, key, err)
+		return fmt.Errorf("%s.%s: %w; give the agent's user read permission", l.name, settingName, err)
 	}
-	return fmt.Errorf("%s.%s: %w", l.name, key, err)
+	return fmt.Errorf("%s.%s: %w", l.name, settingName, err)
 }
 
 // listCAFiles returns the files in a CA directory. It skips hidden files, which some systems create to replace the
@@ -122,17 +122,17 @@ func (l loader) listCAFiles(dir string) ([]string, error) {
 }
 
 // parseCACerts parses the CA certificates in a file, which must contain at least one.
-func (l loader) parseCACerts(key, file string, data []byte) ([]*x509.Certificate, error) {
+func (l loader) parseCACerts(settingName, file string, data []byte) ([]*x509.Certificate, error) {
 	certs, err := parsePEMCerts(data)
 	switch {
 	case err != nil:
-		return nil, fmt.Errorf("%s.%s: %s: %w", l.name, key, file, err)
+		return nil, fmt.Errorf("%s.%s: %s: %w", l.name, settingName, file, err)
 	case len(certs) == 0:
-		return nil, fmt.Errorf("%s.%s: %s contains no certificate in PEM format%s", l.name, key, file, describeNonCertContent(data))
+		return nil, fmt.Errorf("%s.%s: %s contains no certificate in PEM format%s", l.name, settingName, file, describeNonCertContent(data))
 	}
 	for _, c := range certs {
 		if c.BasicConstraintsValid && !c.IsCA {
-			return nil, fmt.Errorf("%s.%s: %s contains the certificate of %q, which is not an authority; use the authority's certificate", l.name, key, file, c.Subject)
+			return nil, fmt.Errorf("%s.%s: %s contains the certificate of %q, which is not an authority; use the authority's certificate", l.name, settingName, file, c.Subject)
 		}
 	}
 	return certs, nil

@@ -56,7 +56,7 @@ func ParseCipherSuites(list string) ([]uint16, error) {
 		i := slices.IndexFunc(all, func(s *tls.CipherSuite) bool { return s.Name == name })
 		switch {
 		case i < 0:
-			return nil, fmt.Errorf("unknown cipher suite %q; this program supports %s", name, strings.Join(suiteNames(), ", "))
+			return nil, fmt.Errorf("unknown cipher suite %q; this program supports %s", name, strings.Join(selectableCipherSuiteNames(), ", "))
 		case slices.Equal(all[i].SupportedVersions, []uint16{tls.VersionTLS13}):
 			return nil, fmt.Errorf("the cipher suite %q belongs to TLS 1.3, whose suites cannot be selected: remove it", name)
 		}
@@ -65,8 +65,8 @@ func ParseCipherSuites(list string) ([]uint16, error) {
 	return ids, nil
 }
 
-// suiteNames returns the names of the suites that can be selected.
-func suiteNames() []string {
+// selectableCipherSuiteNames returns the names of the suites that can be selected.
+func selectableCipherSuiteNames() []string {
 	var names []string
 	for _, s := range tls.CipherSuites() {
 		if s.SupportedVersions[0] != tls.VersionTLS13 {
@@ -82,12 +82,12 @@ type handshakeParams struct {
 	suites     []uint16
 }
 
-func (s Settings) parseHandshakeParams(name string) (r handshakeParams, err error) {
+func (s Settings) parseHandshakeParams(blockName string) (r handshakeParams, err error) {
 	if r.minVersion, err = ParseVersion(s.MinVersion); err != nil {
-		return r, fmt.Errorf("%s.tls_min_version: %w", name, err)
+		return r, fmt.Errorf("%s.tls_min_version: %w", blockName, err)
 	}
 	if r.suites, err = ParseCipherSuites(s.CipherSuites); err != nil {
-		return r, fmt.Errorf("%s.tls_cipher_suites: %w", name, err)
+		return r, fmt.Errorf("%s.tls_cipher_suites: %w", blockName, err)
 	}
 	return r, nil
 }

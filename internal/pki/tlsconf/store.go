@@ -62,13 +62,13 @@ type Store struct {
 	params     struct{ rpc, https, grpc handshakeParams }
 
 	mu           sync.Mutex // held while a new state is created from the old one
-	current      atomic.Pointer[state]
+	current      atomic.Pointer[activeCerts]
 	lastErr      error // error of the last reload; guarded by mu
 	filesChanged chan struct{}
 }
 
-// state is an immutable snapshot of the active certificates and configurations.
-type state struct {
+// activeCerts is an immutable snapshot of the active certificates and configurations.
+type activeCerts struct {
 	rpc, https, grpc Settings // the files
 	files            [3]certBundle
 
@@ -117,7 +117,7 @@ func New(cfg Config) (*Store, error) {
 	if err := s.validateSettings(); err != nil {
 		return nil, err
 	}
-	first, err := s.loadState(&state{}, cfg.InternalRPC, cfg.HTTPS, cfg.GRPC)
+	first, err := s.loadCertFiles(&activeCerts{}, cfg.InternalRPC, cfg.HTTPS, cfg.GRPC)
 	if err != nil {
 		return nil, err
 	}
@@ -143,7 +143,7 @@ func (s *Store) validateSettings() error {
 	case s.cfg.Server && rpc.VerifyIncoming && !rpc.HasCertificate():
 		return fmt.Errorf("%s.verify_incoming is set, but cert_file and key_file are not: no agent could connect to this server; set them", rpcName)
 	case s.usesOutgoingTLS() && !rpc.hasCA():
-		return fmt.Errorf("%s %s", s.outgoingTLSSetting(), nothing)
+		return fmt.Errorf("%s %s", s.outgoingTLSSettingName(), nothing)
 	case s.cfg.SignsCerts && !rpc.HasCertificate():
 		return fmt.Errorf("auto_encrypt.allow_tls is set, but this server has no certificate: set %s.cert_file and key_file, or those of tls.defaults", rpcName)
 	case s.cfg.ServesHTTPS && !https.HasCertificate() && !s.cfg.AutoEncrypt:
@@ -161,8 +161,8 @@ func (s *Store) usesOutgoingTLS() bool {
 	return s.cfg.InternalRPC.VerifyOutgoing || s.cfg.InternalRPC.VerifyServerHostname || s.cfg.AutoEncrypt
 }
 
-// outgoingTLSSetting returns the name of the setting that requires TLS for outgoing connections.
-func (s *Store) outgoingTLSSetting() string {
+// outgoingTLSSettingName returns the name of the setting that requires TLS for outgoing connections.
+func (s *Store) outgoingTLSSettingName() string {
 	switch {
 	case s.cfg.InternalRPC.VerifyOutgoing:
 		return rpcName + ".verify_outgoing"
@@ -172,18 +172,18 @@ func (s *Store) outgoingTLSSetting() string {
 	return "auto_encrypt.tls"
 }
 
-// requiresServerRole reports whether servers must prove their role.
-func (s *Store) requiresServerRole() bool {
+// peersMustProveServerRole reports whether servers must prove their role.
+func (s *Store) peersMustProveServerRole() bool {
 	return s.cfg.InternalRPC.VerifyServerHostname && s.cfg.InternalRPC.VerifyIncoming
 }
 
 // ServerName returns the name that a server's certificate must contain.
 func (s *Store) ServerName() string { return certgen.Server.DNSName(s.cfg.Datacenter, s.cfg.Domain) }
 
-// loadState returns a new state loaded from the files, keeping the other values of old.
-func (s *Store) loadState(old *state, rpc, https, grpc Settings) (*state, error) {
+// loadCertFiles returns a new state loaded from the files, keeping the other values of old.
+func (s *Store) loadCertFiles(old *activeCerts, rpc, https, grpc Settings) (*activeCerts, error) {
 	now := s.cfg.Now()
-	next := &state{rpc: rpc, https: https, grpc: grpc, autoCert: old.autoCert, clusterCAs: old.clusterCAs}
+	next := &activeCerts{rpc: rpc, https: https, grpc: grpc, autoCert: old.autoCert, clusterCAs: old.clusterCAs}
 	var warnings []string
 	for i, b := range []struct {
 		name string
@@ -196,7 +196,7 @@ func (s *Store) loadState(old *state, rpc, https, grpc Settings) (*state, error)
 		next.files[i] = m
 		warnings = append(warnings, more...)
 	}
-	if err := s.validateServerCert(next.files[0]); err != nil {
+	if err := s.validateOwnServerCert(next.files[0]); err != nil {
 		return nil, err
 	}
 	s.buildTLSConfigs(next)
@@ -215,12 +215,12 @@ func (s *Store) loadState(old *state, rpc, https, grpc Settings) (*state, error)
 }
 
 // filesDiffer reports whether the files' contents differ from those in old.
-func (st *state) filesDiffer(old *state) bool {
+func (st *activeCerts) filesDiffer(old *activeCerts) bool {
 	return !slices.EqualFunc(st.files[:], old.files[:], func(a, b certBundle) bool { return a.digest == b.digest })
 }
 
-// validateServerCert fails if this agent is a server and its certificate is not a server certificate.
-func (s *Store) validateServerCert(m certBundle) error {
+// validateOwnServerCert fails if this agent is a server and its certificate is not a server certificate.
+func (s *Store) validateOwnServerCert(m certBundle) error {
 	if !s.cfg.Server || m.cert == nil {
 		return nil
 	}
@@ -270,7 +270,7 @@ func newCertPool(lists ...[]*x509.Certificate) *x509.CertPool {
 }
 
 // buildTLSConfigs creates the TLS configurations of a state.
-func (s *Store) buildTLSConfigs(st *state) {
+func (s *Store) buildTLSConfigs(st *activeCerts) {
 	rpc := st.files[0]
 	st.fileRoots, st.autoRoots = newCertPool(rpc.roots), newCertPool(st.clusterCAs)
 	base := func(r handshakeParams, cert *tls.Certificate) *tls.Config {
@@ -323,7 +323,7 @@ func (s *Store) buildTLSConfigs(st *state) {
 		// The code below verifies the chain, because a server is identified by its role, not by its
 		// address.
 		c.InsecureSkipVerify = true // see VerifyConnection
-		c.VerifyConnection = func(cs tls.ConnectionState) error { return s.verifyServerConn(st, protocol, cs) }
+		c.VerifyConnection = func(cs tls.ConnectionState) error { return s.verifyOutgoingConn(st, protocol, cs) }
 		c.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) {
 			switch {
 			case protocol == ProtocolSign:
@@ -339,12 +339,12 @@ func (s *Store) buildTLSConfigs(st *state) {
 }
 
 // verifyIncomingConn decides whether to accept a connection to the shared port.
-func (s *Store) verifyIncomingConn(st *state, c tls.ConnectionState) error {
+func (s *Store) verifyIncomingConn(st *activeCerts, c tls.ConnectionState) error {
 	id, err := s.identifyPeer(st, c.PeerCertificates, c.VerifiedChains)
 	if err != nil {
 		return err
 	}
-	if c.NegotiatedProtocol == ProtocolRaft && s.requiresServerRole() && !id.Server {
+	if c.NegotiatedProtocol == ProtocolRaft && s.peersMustProveServerRole() && !id.Server {
 		return newNotServerError(c.PeerCertificates, s.ServerName(), "only servers take part in Raft")
 	}
 	return nil
@@ -359,8 +359,8 @@ func newNotServerError(certs []*x509.Certificate, want, why string) error {
 
 var errRole = errors.New("tls: the certificate is not a server's")
 
-// verifyServerConn decides whether to use an outgoing connection to a server.
-func (s *Store) verifyServerConn(st *state, protocol string, c tls.ConnectionState) error {
+// verifyOutgoingConn decides whether to use an outgoing connection to a server.
+func (s *Store) verifyOutgoingConn(st *activeCerts, protocol string, c tls.ConnectionState) error {
 	if len(c.PeerCertificates) == 0 {
 		return errors.New("it presents no certificate")
 	}
@@ -422,7 +422,7 @@ type Peer struct {
 
 // identifyPeer returns the holder of a verified certificate. chains are the chains that verified it;
 // there are none if no certificate was required.
-func (s *Store) identifyPeer(st *state, certs []*x509.Certificate, chains [][]*x509.Certificate) (Peer, error) {
+func (s *Store) identifyPeer(st *activeCerts, certs []*x509.Certificate, chains [][]*x509.Certificate) (Peer, error) {
 	if len(certs) == 0 {
 		return Peer{}, nil
 	}
@@ -480,7 +480,7 @@ func (s *Store) Peer(c *tls.ConnectionState) Peer {
 	if c != nil {
 		p, _ = s.identifyPeer(s.current.Load(), c.PeerCertificates, c.VerifiedChains) // verifyIncomingConn has checked it
 	}
-	if !s.requiresServerRole() && !p.AutoEncrypt {
+	if !s.peersMustProveServerRole() && !p.AutoEncrypt {
 		p.Server, p.RemoteServer = true, false
 	}
 	return p
@@ -504,16 +504,16 @@ func (s *Store) IncomingConfig() *tls.Config {
 // HTTPSConfig returns the configuration for the HTTPS API. Handshakes fail until there is a certificate, which the
 // agent may still be requesting from the servers.
 func (s *Store) HTTPSConfig() *tls.Config {
-	return s.dynamicServerConfig(func(st *state) *tls.Config { return st.httpsConfig })
+	return s.dynamicServerConfig(func(st *activeCerts) *tls.Config { return st.httpsConfig })
 }
 
 // GRPCConfig is like HTTPSConfig, for connections from proxies.
 func (s *Store) GRPCConfig() *tls.Config {
-	return s.dynamicServerConfig(func(st *state) *tls.Config { return st.grpcConfig })
+	return s.dynamicServerConfig(func(st *activeCerts) *tls.Config { return st.grpcConfig })
 }
 
 // dynamicServerConfig returns a configuration that applies selectConfig to the current state for each handshake.
-func (s *Store) dynamicServerConfig(selectConfig func(*state) *tls.Config) *tls.Config {
+func (s *Store) dynamicServerConfig(selectConfig func(*activeCerts) *tls.Config) *tls.Config {
 	return &tls.Config{ // the inner configuration sets the TLS version
 		NextProtos: []string{"h2", "http/1.1"},
 		GetConfigForClient: func(*tls.ClientHelloInfo) (*tls.Config, error) {
@@ -625,19 +625,19 @@ func (c *outgoingConn) Read(b []byte) (int, error) {
 
 // SetAutoEncryptCert activates a certificate from the servers, and trusts the cluster's CAs.
 func (s *Store) SetAutoEncryptCert(cert *tls.Certificate, clusterCAs []*x509.Certificate) {
-	s.updateState(func(st *state) { st.autoCert, st.clusterCAs = cert, clusterCAs })
+	s.updateActiveCerts(func(st *activeCerts) { st.autoCert, st.clusterCAs = cert, clusterCAs })
 }
 
 // SetClusterCAs replaces the cluster's CAs. They sign certificates for client agents, never for servers.
 func (s *Store) SetClusterCAs(clusterCAs []*x509.Certificate) {
-	s.updateState(func(st *state) { st.clusterCAs = clusterCAs })
+	s.updateActiveCerts(func(st *activeCerts) { st.clusterCAs = clusterCAs })
 }
 
-func (s *Store) updateState(set func(*state)) {
+func (s *Store) updateActiveCerts(set func(*activeCerts)) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	old := s.current.Load()
-	next := &state{rpc: old.rpc, https: old.https, grpc: old.grpc, files: old.files, autoCert: old.autoCert, clusterCAs: old.clusterCAs}
+	next := &activeCerts{rpc: old.rpc, https: old.https, grpc: old.grpc, files: old.files, autoCert: old.autoCert, clusterCAs: old.clusterCAs}
 	set(next)
 	s.buildTLSConfigs(next)
 	s.current.Store(next)
@@ -648,8 +648,8 @@ func (s *Store) updateState(set func(*state)) {
 // restart.
 func (s *Store) PrepareReload(rpc, https, grpc Settings) (commit func(), err error) {
 	old := s.current.Load()
-	rpc, https = withFiles(s.cfg.InternalRPC, rpc), withFiles(s.cfg.HTTPS, settingsIfServed(s.cfg.ServesHTTPS, https))
-	grpc = withFiles(s.cfg.GRPC, settingsIfServed(s.cfg.ServesGRPC, grpc))
+	rpc, https = withFilePathsFrom(s.cfg.InternalRPC, rpc), withFilePathsFrom(s.cfg.HTTPS, settingsIfServed(s.cfg.ServesHTTPS, https))
+	grpc = withFilePathsFrom(s.cfg.GRPC, settingsIfServed(s.cfg.ServesGRPC, grpc))
 	for _, b := range []struct {
 		name     string
 		old, new Settings
@@ -658,25 +658,25 @@ func (s *Store) PrepareReload(rpc, https, grpc Settings) (commit func(), err err
 			return nil, fmt.Errorf("%s: a reload cannot enable or disable TLS: restart the agent", b.name)
 		}
 	}
-	fresh, err := s.loadState(old, rpc, https, grpc)
+	fresh, err := s.loadCertFiles(old, rpc, https, grpc)
 	if err != nil {
 		return nil, err
 	}
-	return func() { s.commitState(fresh) }, nil
+	return func() { s.activateCerts(fresh) }, nil
 }
 
-func withFiles(base, files Settings) Settings {
+func withFilePathsFrom(base, files Settings) Settings {
 	base.CAFile, base.CAPath, base.CertFile, base.KeyFile = files.CAFile, files.CAPath, files.CertFile, files.KeyFile
 	return base
 }
 
-// commitState activates a new state.
-func (s *Store) commitState(fresh *state) {
+// activateCerts activates a new state.
+func (s *Store) activateCerts(fresh *activeCerts) {
 	s.mu.Lock()
 	old := s.current.Load()
 	changed := fresh.filesDiffer(old)
 	if changed || old.rpc != fresh.rpc || old.https != fresh.https || old.grpc != fresh.grpc {
-		next := &state{rpc: fresh.rpc, https: fresh.https, grpc: fresh.grpc, files: fresh.files, autoCert: old.autoCert, clusterCAs: old.clusterCAs}
+		next := &activeCerts{rpc: fresh.rpc, https: fresh.https, grpc: fresh.grpc, files: fresh.files, autoCert: old.autoCert, clusterCAs: old.clusterCAs}
 		s.buildTLSConfigs(next)
 		s.current.Store(next)
 	}

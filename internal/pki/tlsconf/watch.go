@@ -137,7 +137,7 @@ func (s *Store) dirsToWatch() []string {
 // reloadFiles reads the files and activates them if they are valid.
 func (s *Store) reloadFiles() {
 	st := s.current.Load()
-	fresh, err := s.loadState(st, st.rpc, st.https, st.grpc)
+	fresh, err := s.loadCertFiles(st, st.rpc, st.https, st.grpc)
 	if err != nil {
 		s.mu.Lock()
 		isNewError := s.lastErr == nil || s.lastErr.Error() != err.Error()
@@ -155,7 +155,7 @@ func (s *Store) reloadFiles() {
 		s.log.Info("the certificate files are valid again and match the active certificates")
 	}
 	if recovered || fresh.filesDiffer(st) {
-		s.commitState(fresh)
+		s.activateCerts(fresh)
 	}
 }
 
