@@ -49,11 +49,11 @@ func Decode(b []byte, m Message) error {
 	if err != nil {
 		return failure.Newf(failure.Invalid, "decode %T: %w", m, err)
 	}
-	return unmarshalChecked(b, rest, m)
+	return unmarshalRejectingTrailing(b, rest, m)
 }
 
-// unmarshalChecked decodes b, whose lengths were checked. rest is the data after its first value.
-func unmarshalChecked(b, rest []byte, m Message) (err error) {
+// unmarshalRejectingTrailing decodes b, whose lengths were checked. rest is the data after its first value.
+func unmarshalRejectingTrailing(b, rest []byte, m Message) (err error) {
 	if len(rest) > 0 {
 		return failure.Newf(failure.Invalid, "decode %T: %d trailing bytes after %d", m, len(rest), len(b)-len(rest))
 	}

@@ -16,18 +16,18 @@ const (
 // allocates, if b nests more than 16 arrays or maps, or has more than 4096 values in them.
 func DecodeUntrusted(b []byte, m Message) error {
 	values := uint64(maxValues)
-	rest, err := skipBounded(b, maxDepth, &values)
+	rest, err := skipValueWithinLimits(b, maxDepth, &values)
 	if failure.Is(err, failure.TooLarge) {
 		return failure.Newf(failure.TooLarge, "decode %T: %w", m, err)
 	}
 	if err != nil {
 		return failure.Newf(failure.Invalid, "decode %T: %w", m, err)
 	}
-	return unmarshalChecked(b, rest, m)
+	return unmarshalRejectingTrailing(b, rest, m)
 }
 
-// skipBounded skips the first value of b, and subtracts the number of values inside it from values.
-func skipBounded(b []byte, depth int, values *uint64) (rest []byte, err error) {
+// skipValueWithinLimits skips the first value of b, and subtracts the number of values inside it from valuesLeft.
+func skipValueWithinLimits(b []byte, depthLeft int, valuesLeft *uint64) (rest []byte, err error) {
 	var size uint32
 	var inside uint64
 	switch msgp.NextType(b) {
@@ -43,14 +43,14 @@ func skipBounded(b []byte, depth int, values *uint64) (rest []byte, err error) {
 	switch {
 	case err != nil:
 		return nil, err
-	case depth == 0:
+	case depthLeft == 0:
 		return nil, failure.Newf(failure.TooLarge, "more than %d levels of nesting", maxDepth)
-	case inside > *values:
+	case inside > *valuesLeft:
 		return nil, failure.Newf(failure.TooLarge, "more than %d values", maxValues)
 	}
-	*values -= inside
+	*valuesLeft -= inside
 	for ; inside > 0 && err == nil; inside-- {
-		b, err = skipBounded(b, depth-1, values)
+		b, err = skipValueWithinLimits(b, depthLeft-1, valuesLeft)
 	}
 	return b, err
 }

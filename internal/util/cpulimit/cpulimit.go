@@ -44,13 +44,13 @@ func TryAcquire() (t Slot, ok bool) {
 
 // Yield lets other goroutines run, and sleeps if there were any. Call it about once per millisecond.
 func (t *Slot) Yield() {
-	time.Sleep(t.yieldAndMeasure())
+	time.Sleep(t.yieldAndComputeDelay())
 	t.since = time.Now()
 }
 
 // Release returns the slot. If a throttle delay is due, the next holder waits for it, not the caller.
 func (t *Slot) Release() {
-	if delay := t.yieldAndMeasure(); delay > 0 {
+	if delay := t.yieldAndComputeDelay(); delay > 0 {
 		time.AfterFunc(delay, func() { <-slots })
 		return
 	}
@@ -60,8 +60,8 @@ func (t *Slot) Release() {
 // maxThrottleDelay caps the throttle delay, which also bounds the delay for computations that wait for a slot.
 const maxThrottleDelay = 50 * time.Millisecond
 
-// yieldAndMeasure lets other goroutines run and returns the throttle delay that is due.
-func (t *Slot) yieldAndMeasure() time.Duration {
+// yieldAndComputeDelay lets other goroutines run and returns the throttle delay that is due.
+func (t *Slot) yieldAndComputeDelay() time.Duration {
 	yieldedAt := time.Now()
 	runtime.Gosched()
 	return throttleDelay(yieldedAt.Sub(t.since), time.Since(yieldedAt))

@@ -41,7 +41,7 @@ func TestThrottleDelay(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		slot := Slot{since: time.Now()}
 		time.Sleep(time.Millisecond)
-		if got := slot.yieldAndMeasure(); got != 0 {
+		if got := slot.yieldAndComputeDelay(); got != 0 {
 			t.Errorf("alone it pauses for %v", got)
 		}
 	})

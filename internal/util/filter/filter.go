@@ -166,11 +166,11 @@ func (p selectorPath) compileSegments(t reflect.Type, rest []string) (predicate,
 	}
 	switch t.Kind() {
 	case reflect.Struct:
-		return p.compileField(t, rest)
+		return p.compileStructField(t, rest)
 	case reflect.Map:
-		return p.compileKey(t, rest)
+		return p.compileMapLookup(t, rest)
 	case reflect.Slice:
-		return p.compileElements(t, rest)
+		return p.compileAnyElementMatch(t, rest)
 	default:
 		return nil, p.invalidSelectorError()
 	}
@@ -180,7 +180,7 @@ func (p selectorPath) invalidSelectorError() error {
 	return fmt.Errorf("Selector %q is not valid", p.selector)
 } //nolint:staticcheck // Consul's text
 
-func (p selectorPath) compileField(t reflect.Type, rest []string) (predicate, error) {
+func (p selectorPath) compileStructField(t reflect.Type, rest []string) (predicate, error) {
 	f, ok := lookupField(t, rest[0])
 	if !ok {
 		return nil, p.invalidSelectorError()
@@ -203,7 +203,7 @@ func lookupField(t reflect.Type, name string) (reflect.StructField, bool) {
 	return f, ok && f.IsExported() && f.Tag.Get("bexpr") == ""
 }
 
-func (p selectorPath) compileKey(t reflect.Type, rest []string) (predicate, error) {
+func (p selectorPath) compileMapLookup(t reflect.Type, rest []string) (predicate, error) {
 	if t.Key().Kind() != reflect.String {
 		return nil, p.invalidSelectorError()
 	}
@@ -221,7 +221,7 @@ func (p selectorPath) compileKey(t reflect.Type, rest []string) (predicate, erro
 	}, nil
 }
 
-func (p selectorPath) compileElements(t reflect.Type, rest []string) (predicate, error) {
+func (p selectorPath) compileAnyElementMatch(t reflect.Type, rest []string) (predicate, error) {
 	inner, err := p.compileSegments(t.Elem(), rest)
 	if err != nil {
 		return nil, err

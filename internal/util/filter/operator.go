@@ -27,7 +27,7 @@ func resolveOperator(e *grammar.MatchExpression) (op operator, positive bool, er
 	case grammar.MatchContains, grammar.MatchNotContains:
 		return containsOperator(raw), e.Operator == grammar.MatchContains, nil
 	case grammar.MatchIsEmpty, grammar.MatchIsNotEmpty:
-		return isEmptyOperator, e.Operator == grammar.MatchIsEmpty, nil
+		return compileIsEmpty, e.Operator == grammar.MatchIsEmpty, nil
 	case grammar.MatchMatches, grammar.MatchNotMatches:
 		op, err = regexpOperator(raw)
 		return op, e.Operator == grammar.MatchMatches, err
@@ -88,7 +88,7 @@ func containsOperator(raw string) operator {
 	}
 }
 
-func isEmptyOperator(t reflect.Type) (predicate, error) {
+func compileIsEmpty(t reflect.Type) (predicate, error) {
 	switch t.Kind() {
 	case reflect.String, reflect.Map, reflect.Slice:
 		return func(v reflect.Value) bool { return v.Len() == 0 }, nil

@@ -98,22 +98,22 @@ func agentDataFileNames() []string {
 	return []string{"server_metadata.json", "acl-tokens.json", "lock", "node-id", "registrations"}
 }
 
-func (r *directoryReader) readFile(path string, found bool) {
+func (r *directoryReader) readFile(path string, foundInDir bool) {
 	data, err := r.files.ReadFile(path)
 	switch {
 	case err != nil:
 		r.reportReadError(path, err)
 	case len(strings.TrimSpace(string(data))) > 0:
-		r.found = append(r.found, File{Name: path, Format: r.format, Data: data, Found: found})
+		r.found = append(r.found, File{Name: path, Format: r.format, Data: data, Found: foundInDir})
 	}
 }
 
 func (r *directoryReader) reportReadError(path string, err error) {
-	r.out.AddProblem(Origin{Source: path}, "", "check the path and that this user may read it", "cannot be read: %s", plainPathError(err))
+	r.out.AddProblem(Origin{Source: path}, "", "check the path and that this user may read it", "cannot be read: %s", errorTextWithoutPath(err))
 }
 
-// plainPathError returns the error without the path, which the message already contains.
-func plainPathError(err error) string {
+// errorTextWithoutPath returns the error without the path, which the message already contains.
+func errorTextWithoutPath(err error) string {
 	if p, ok := err.(*fs.PathError); ok { //nolint:errorlint // only the outermost error contains the path
 		return p.Err.Error()
 	}

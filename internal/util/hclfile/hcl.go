@@ -121,12 +121,12 @@ func (r hclReader) convertItem(item *ast.ObjectItem, depth int) (Member, error) 
 	for i := len(item.Keys) - 1; i > 0; i-- {
 		k := item.Keys[i]
 		at := r.toOrigin(k.Pos())
-		v = Value{At: at, Data: Object{{Key: keyText(k), KeyAt: at, Value: v}}}
+		v = Value{At: at, Data: Object{{Key: unquotedKeyName(k), KeyAt: at, Value: v}}}
 	}
-	return Member{Key: keyText(item.Keys[0]), KeyAt: r.toOrigin(item.Keys[0].Pos()), Value: v}, nil
+	return Member{Key: unquotedKeyName(item.Keys[0]), KeyAt: r.toOrigin(item.Keys[0].Pos()), Value: v}, nil
 }
 
-func keyText(k *ast.ObjectKey) string {
+func unquotedKeyName(k *ast.ObjectKey) string {
 	s, ok := k.Token.Value().(string)
 	if !ok {
 		return k.Token.Text

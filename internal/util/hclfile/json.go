@@ -36,7 +36,7 @@ func parseJSON(source string, data []byte, out *Report) (Value, bool) {
 	end := r.dec.InputOffset()
 	if rest := bytes.TrimSpace(data[end:]); len(rest) > 0 {
 		at := r.nextTokenOrigin()
-		out.AddProblem(at, "", "a file contains one object; remove the text after it", "not valid JSON: %s after the end of the configuration", quotePrefix(rest))
+		out.AddProblem(at, "", "a file contains one object; remove the text after it", "not valid JSON: %s after the end of the configuration", quoteTruncated(rest))
 		return Value{}, false
 	}
 	return v, true
@@ -163,7 +163,7 @@ func offsetOfOrigin(data []byte, at Origin) int {
 	return offset
 }
 
-func quotePrefix(b []byte) string {
+func quoteTruncated(b []byte) string {
 	if len(b) > 20 {
 		b = b[:20]
 	}

@@ -54,7 +54,7 @@ func safePrefixLen(s string, keep controlSet) int {
 		case c >= ' ' && c < 0x7f:
 			size = 1
 		case c >= utf8.RuneSelf:
-			if r, n := utf8.DecodeRuneInString(s[i:]); n > 1 && !unicode.IsControl(r) && !overridesDirection(r) {
+			if r, n := utf8.DecodeRuneInString(s[i:]); n > 1 && !unicode.IsControl(r) && !isBidiControl(r) {
 				size = n
 			}
 		case keep&allowLines != 0 && (c == '\n' || c == '\t' || c == '\r' && i+1 < len(s) && s[i+1] == '\n'):
@@ -70,8 +70,8 @@ func safePrefixLen(s string, keep controlSet) int {
 	return len(s)
 }
 
-// overridesDirection reports whether r can reorder the text after it, so that one name looks like another.
-func overridesDirection(r rune) bool { return r >= 0x202a && r <= 0x202e || r >= 0x2066 && r <= 0x2069 }
+// isBidiControl reports whether r can reorder the text after it, so that one name looks like another.
+func isBidiControl(r rune) bool { return r >= 0x202a && r <= 0x202e || r >= 0x2066 && r <= 0x2069 }
 
 // sgrLength returns the length of the SGR sequence at the start of s, or 0 if there is none.
 func sgrLength(s string) int {
@@ -89,8 +89,8 @@ func sgrLength(s string) int {
 	return 0
 }
 
-// incompleteRuneLen returns the length of the incomplete UTF-8 sequence at the end of s, or 0.
-func incompleteRuneLen(s string) int {
+// trailingPartialRuneLen returns the length of the incomplete UTF-8 sequence at the end of s, or 0.
+func trailingPartialRuneLen(s string) int {
 	for n := 1; n < utf8.UTFMax && n <= len(s); n++ {
 		if tail := s[len(s)-n:]; utf8.RuneStart(tail[0]) {
 			if utf8.FullRuneInString(tail) {

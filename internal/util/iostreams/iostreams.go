@@ -105,12 +105,12 @@ func (s *Streams) errWidth() int {
 	return s.resolveWidth(terminal)
 }
 
-func (s *Streams) resolveWidth(terminal int) int {
+func (s *Streams) resolveWidth(terminalColumns int) int {
 	n, err := strconv.Atoi(s.getenv("COLUMNS"))
 	if err != nil {
 		n = 0
 	}
-	return cmp.Or(max(n, 0), max(terminal, 0), DefaultWidth)
+	return cmp.Or(max(n, 0), max(terminalColumns, 0), DefaultWidth)
 }
 
 // ColorErr reports whether to use color on Err.
@@ -122,7 +122,7 @@ func (s *Streams) ColorOut() bool { return s.colorEnabled(s.OutTerminal) }
 // colorEnabled reports whether to use color: ColorMode has precedence, then the common variables NO_COLOR (any
 // non-empty value disables it), CLICOLOR_FORCE (any value but 0 enables it, also in a pipe) and CLICOLOR=0; otherwise
 // color is used on terminals that support it.
-func (s *Streams) colorEnabled(terminal bool) bool {
+func (s *Streams) colorEnabled(isTerminal bool) bool {
 	switch s.ColorMode {
 	case "always":
 		return true
@@ -135,7 +135,7 @@ func (s *Streams) colorEnabled(terminal bool) bool {
 	if force := s.getenv("CLICOLOR_FORCE"); force != "" && force != "0" {
 		return true
 	}
-	return terminal && s.getenv("CLICOLOR") != "0" && s.getenv("TERM") != "dumb"
+	return isTerminal && s.getenv("CLICOLOR") != "0" && s.getenv("TERM") != "dumb"
 }
 
 func (s *Streams) getenv(name string) string {

@@ -46,7 +46,7 @@ func (w *Writer) writeEscaped(p []byte, keep controlSet) (n int, err error) {
 		return n, w.err
 	}
 	text := w.partial + string(p)
-	end := len(text) - incompleteRuneLen(text)
+	end := len(text) - trailingPartialRuneLen(text)
 	w.partial = text[end:]
 	if _, w.err = io.WriteString(w.w, escapeControls(text[:end], keep)); w.err != nil {
 		return 0, w.err
@@ -55,13 +55,13 @@ func (w *Writer) writeEscaped(p []byte, keep controlSet) (n int, err error) {
 }
 
 // Flush writes the bytes of an incomplete character at the end of the output. Errors are reported by Err.
-func (w *Writer) Flush() { w.writeSequence("") }
+func (w *Writer) Flush() { w.writeControlSequence("") }
 
 // ClearScreen clears the terminal and its scrollback buffer. Errors are reported by Err.
-func (w *Writer) ClearScreen() { w.writeSequence("\x1b[H\x1b[2J\x1b[3J") }
+func (w *Writer) ClearScreen() { w.writeControlSequence("\x1b[H\x1b[2J\x1b[3J") }
 
-// writeSequence flushes any incomplete character and writes a control sequence.
-func (w *Writer) writeSequence(sequence string) {
+// writeControlSequence flushes any incomplete character and writes a control sequence.
+func (w *Writer) writeControlSequence(sequence string) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if text := EscapeLine(w.partial) + sequence; text != "" && w.err == nil {

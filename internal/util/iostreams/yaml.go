@@ -21,7 +21,7 @@ func WriteYAML(w io.Writer, v any) error {
 	}
 	dec := json.NewDecoder(bytes.NewReader(b))
 	dec.UseNumber()
-	node, err := decodeYAMLNode(dec)
+	node, err := jsonToYAMLNode(dec)
 	if err != nil {
 		return fmt.Errorf("encode output: %w", err)
 	}
@@ -37,9 +37,9 @@ func WriteYAML(w io.Writer, v any) error {
 // library only quotes text that YAML 1.2 would misread.
 var yaml11AmbiguousRegexp = lazyregexp.New(`^(?i:y|n|yes|no|on|off|[-+]?[0-9][0-9_]*(:[0-5]?[0-9])+(\.[0-9_]*)?)$`)
 
-// decodeYAMLNode converts the next JSON value to a YAML node. JSON is valid YAML, but the library's parser rejects some
+// jsonToYAMLNode converts the next JSON value to a YAML node. JSON is valid YAML, but the library's parser rejects some
 // of it: escaped slashes and surrogates, keys over 1024 bytes, and control characters.
-func decodeYAMLNode(dec *json.Decoder) (*yaml.Node, error) {
+func jsonToYAMLNode(dec *json.Decoder) (*yaml.Node, error) {
 	token, err := dec.Token()
 	if err != nil {
 		return nil, err
@@ -52,7 +52,7 @@ func decodeYAMLNode(dec *json.Decoder) (*yaml.Node, error) {
 			node.Kind = yaml.MappingNode
 		}
 		for dec.More() {
-			child, err := decodeYAMLNode(dec) // keys are strings, which are nodes, too
+			child, err := jsonToYAMLNode(dec) // keys are strings, which are nodes, too
 			if err != nil {
 				return nil, err
 			}

@@ -104,7 +104,7 @@ func (g *Group) Run(ctx context.Context) error {
 		exited:  make(chan *runningComponent, len(g.components)),
 	}
 	if r.startAll(ctx, g.components) {
-		r.waitForStop(ctx)
+		r.waitForCancelOrExit(ctx)
 	}
 	return r.stopAll()
 }
@@ -142,15 +142,15 @@ type groupRun struct {
 // startAll starts the components. It returns false if the group must stop before all of them are ready.
 func (r *groupRun) startAll(ctx context.Context, components []Component) bool {
 	for _, p := range components {
-		if ctx.Err() != nil || !r.startComponent(ctx, p) {
+		if ctx.Err() != nil || !r.startAndAwaitReady(ctx, p) {
 			return false
 		}
 	}
 	return true
 }
 
-// startComponent starts p and waits until it is ready or has exited. It returns false if the group must stop.
-func (r *groupRun) startComponent(ctx context.Context, p Component) bool {
+// startAndAwaitReady starts p and waits until it is ready or has exited. It returns false if the group must stop.
+func (r *groupRun) startAndAwaitReady(ctx context.Context, p Component) bool {
 	if p.StopTimeout <= 0 {
 		p.StopTimeout = DefaultStopTimeout
 	}
@@ -189,8 +189,8 @@ func (r *groupRun) startComponent(ctx context.Context, p Component) bool {
 	}
 }
 
-// waitForStop blocks until ctx is done, a component fails or all have exited.
-func (r *groupRun) waitForStop(ctx context.Context) {
+// waitForCancelOrExit blocks until ctx is done, a component fails or all have exited.
+func (r *groupRun) waitForCancelOrExit(ctx context.Context) {
 	for live := r.countRunning(); live > 0; live = r.countRunning() {
 		select {
 		case <-ctx.Done():
@@ -219,7 +219,7 @@ func (r *groupRun) recordExit(s *runningComponent) {
 	if s.failed && r.firstErr == nil {
 		r.firstErr = fmt.Errorf("%s: %w", s.Name, s.err)
 	}
-	if s.ctx.Err() == nil { // exited on its own: stopComponent will not report the event
+	if s.ctx.Err() == nil { // exited on its own: stopWithinTimeout will not report the event
 		ev := Event{Component: s.Name, Step: Stopped}
 		if s.failed {
 			ev.Err = s.err
@@ -234,7 +234,7 @@ func (r *groupRun) stopAll() error {
 	for i := range slices.Backward(r.started) {
 		s := r.started[i]
 		r.drainExits()
-		if !r.stopComponent(s) {
+		if !r.stopWithinTimeout(s) {
 			abandoned = append(abandoned, s.Name)
 		}
 	}
@@ -245,8 +245,8 @@ func (r *groupRun) stopAll() error {
 	return errors.Join(r.firstErr, &AbandonedError{Components: abandoned})
 }
 
-// stopComponent cancels the context of s and reports whether it returned in time.
-func (r *groupRun) stopComponent(s *runningComponent) bool {
+// stopWithinTimeout cancels the context of s and reports whether it returned in time.
+func (r *groupRun) stopWithinTimeout(s *runningComponent) bool {
 	if s.seen {
 		s.cancel()
 		<-s.done

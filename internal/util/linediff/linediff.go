@@ -19,7 +19,7 @@ func Write(w io.Writer, indent, a, b string) error {
 	}
 	const headerLines = 3
 	lines := slices.Collect(strings.Lines(string(diff.Diff("a", []byte(a), "b", []byte(b)))))[headerLines:]
-	if lines[0] == fmt.Sprintf("@@ -%s +%s @@\n", wholeRange(a), wholeRange(b)) {
+	if lines[0] == fmt.Sprintf("@@ -%s +%s @@\n", fullHunkRange(a), fullHunkRange(b)) {
 		lines = lines[1:]
 	}
 	for _, line := range lines {
@@ -36,8 +36,8 @@ func Write(w io.Writer, indent, a, b string) error {
 	return nil
 }
 
-// wholeRange returns the range of a hunk that has all lines of text.
-func wholeRange(text string) string {
+// fullHunkRange returns the range of a hunk that has all lines of text.
+func fullHunkRange(text string) string {
 	if text == "" {
 		return "0,0"
 	}

@@ -67,7 +67,7 @@ type rotatingFile struct {
 	lost    int       // lines that could not be written since the last success
 }
 
-func openFile(c Config) (*rotatingFile, error) {
+func openRotatingFile(c Config) (*rotatingFile, error) {
 	f := &rotatingFile{
 		path:        ResolveFilePath(c.File),
 		displayName: "log file",
@@ -77,11 +77,11 @@ func openFile(c Config) (*rotatingFile, error) {
 		maxAge:      c.RotateDuration,
 		keep:        c.RotateMaxFiles,
 	}
-	return f, f.createLiveFile()
+	return f, f.openAndPruneArchives()
 }
 
-// createLiveFile creates the directory and opens the live file for the first time.
-func (f *rotatingFile) createLiveFile() error {
+// openAndPruneArchives creates the directory and opens the live file for the first time.
+func (f *rotatingFile) openAndPruneArchives() error {
 	if err := os.MkdirAll(filepath.Dir(f.path), dirPerm); err != nil {
 		return err
 	}
@@ -177,14 +177,14 @@ func (f *rotatingFile) writeChunk(chunk []byte, count int) {
 	f.partial, f.lost = false, 0
 }
 
-func (f *rotatingFile) recordWriteFailure(err error, count int) {
+func (f *rotatingFile) recordWriteFailure(err error, lostLines int) {
 	if f.lost == 0 {
 		f.report(slog.LevelError, f.displayName+" cannot be written, lines are lost until it can: free space or change "+f.configKey,
 			slog.String(KeyFile, f.path), slog.Any(KeyError, err))
 	}
-	f.lost += count
+	f.lost += lostLines
 	if f.onLost != nil {
-		f.onLost(count)
+		f.onLost(lostLines)
 	}
 }
 
@@ -194,7 +194,7 @@ func (f *rotatingFile) rotate() {
 	now := time.Now()
 	_ = f.live.Close() // its writes succeeded; Windows cannot rename an open file
 	f.live = nil
-	err := os.Rename(f.path, f.archiveName(now))
+	err := os.Rename(f.path, f.unusedArchivePath(now))
 	if errors.Is(err, fs.ErrNotExist) {
 		err = nil // the file was deleted: only a new one is needed
 	}
@@ -220,9 +220,9 @@ func (f *rotatingFile) archiveAffixes() (prefix, ext string) {
 	return prefix, ext
 }
 
-// archiveName returns an unused name, so that no archive is overwritten even if the clock did not
+// unusedArchivePath returns an unused name, so that no archive is overwritten even if the clock did not
 // advance.
-func (f *rotatingFile) archiveName(now time.Time) string {
+func (f *rotatingFile) unusedArchivePath(now time.Time) string {
 	prefix, ext := f.archiveAffixes()
 	for ns := now.UnixNano(); ; ns++ {
 		name := filepath.Join(filepath.Dir(f.path), prefix+strconv.FormatInt(ns, 10)+ext)

@@ -43,7 +43,7 @@ func tenBytes(i int) queuedLine { return queuedLine{line: fmt.Appendf(nil, "line
 // testFile returns a file sink and the reports that it makes.
 func testFile(t *testing.T, c Config) (*rotatingFile, *[]string) {
 	t.Helper()
-	f, err := openFile(c)
+	f, err := openRotatingFile(c)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -85,7 +85,7 @@ func (e *entry) formatLine(asJSON bool) []byte {
 // appendText writes `2026-11-23T10:01:48.982Z [INFO]  agent: message: key=value`.
 func (e *entry) appendText(b []byte) []byte {
 	b = e.time.AppendFormat(b, textTime)
-	b = append(b, textLevel(e.level)...)
+	b = append(b, paddedLevelLabel(e.level)...)
 	if e.component != "" {
 		b = append(appendEscaped(b, e.component), ": "...)
 	}
@@ -101,8 +101,8 @@ func (e *entry) appendText(b []byte) []byte {
 	return append(b, '\n')
 }
 
-// textLevel returns the level as text, with spaces so that components are aligned.
-func textLevel(l slog.Level) string {
+// paddedLevelLabel returns the level as text, with spaces so that components are aligned.
+func paddedLevelLabel(l slog.Level) string {
 	switch LevelName(l) {
 	case "TRACE":
 		return " [TRACE] "
@@ -145,7 +145,7 @@ func appendEscaped(b []byte, s string) []byte {
 func appendTextValue(b []byte, v slog.Value) []byte {
 	switch v.Kind() {
 	case slog.KindString:
-		return appendQuoted(b, v.String())
+		return appendQuotedIfNeeded(b, v.String())
 	case slog.KindInt64:
 		return strconv.AppendInt(b, v.Int64(), 10)
 	case slog.KindUint64:
@@ -162,7 +162,7 @@ func appendTextValue(b []byte, v slog.Value) []byte {
 		if list, ok := v.Any().([]string); ok {
 			return appendList(b, list)
 		}
-		return appendQuoted(b, fmt.Sprint(v.Any()))
+		return appendQuotedIfNeeded(b, fmt.Sprint(v.Any()))
 	}
 }
 
@@ -172,13 +172,13 @@ func appendList(b []byte, list []string) []byte {
 		if i > 0 {
 			b = append(b, ", "...)
 		}
-		b = appendQuoted(b, s)
+		b = appendQuotedIfNeeded(b, s)
 	}
 	return append(b, ']')
 }
 
-// appendQuoted appends s, in quotes if its end would be ambiguous without them.
-func appendQuoted(b []byte, s string) []byte {
+// appendQuotedIfNeeded appends s, in quotes if its end would be ambiguous without them.
+func appendQuotedIfNeeded(b []byte, s string) []byte {
 	plain := func(r rune) bool { return r != '"' && r != ' ' && unicode.IsPrint(r) }
 	if s != "" && strings.IndexFunc(s, func(r rune) bool { return !plain(r) }) < 0 {
 		return append(b, s...)

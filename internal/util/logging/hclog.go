@@ -34,7 +34,7 @@ type hcLogger struct {
 // Log implements hclog.Logger.
 func (h *hcLogger) Log(level hclog.Level, msg string, args ...any) {
 	if level != hclog.Off {
-		h.logAtLevel(fromHCLog(level), msg, args)
+		h.logAtLevel(levelFromHCLog(level), msg, args)
 	}
 }
 
@@ -116,7 +116,7 @@ func (h *hcLogger) SetLevel(hclog.Level) {}
 // GetLevel implements hclog.Logger.
 func (h *hcLogger) GetLevel() hclog.Level {
 	for l := hclog.Trace; l < hclog.Error; l++ {
-		if h.levelEnabled(fromHCLog(l)) {
+		if h.levelEnabled(levelFromHCLog(l)) {
 			return l
 		}
 	}
@@ -132,12 +132,12 @@ func (h *hcLogger) StandardLogger(o *hclog.StandardLoggerOptions) *log.Logger {
 func (h *hcLogger) StandardWriter(o *hclog.StandardLoggerOptions) io.Writer {
 	w := &lineWriter{logger: h.slog, level: slog.LevelInfo, infer: true}
 	if o != nil && o.ForceLevel != hclog.NoLevel {
-		w.level, w.infer = fromHCLog(o.ForceLevel), false
+		w.level, w.infer = levelFromHCLog(o.ForceLevel), false
 	}
 	return w
 }
 
-func fromHCLog(l hclog.Level) slog.Level {
+func levelFromHCLog(l hclog.Level) slog.Level {
 	switch l {
 	case hclog.Trace:
 		return LevelTrace
@@ -161,18 +161,18 @@ func argsToAttrs(args []any) []slog.Attr {
 		if !ok {
 			key = fmt.Sprint(args[0])
 		}
-		attrs = append(attrs, slog.Attr{Key: key, Value: snapshotValue(args[1])})
+		attrs = append(attrs, slog.Attr{Key: key, Value: freezeLogValue(args[1])})
 		args = args[2:]
 	}
 	if len(args) == 1 {
-		attrs = append(attrs, slog.Attr{Key: hclog.MissingKey, Value: snapshotValue(args[0])})
+		attrs = append(attrs, slog.Attr{Key: hclog.MissingKey, Value: freezeLogValue(args[0])})
 	}
 	return attrs
 }
 
-// snapshotValue immediately formats values that may change after the call. For example, raft logs itself, and its
+// freezeLogValue immediately formats values that may change after the call. For example, raft logs itself, and its
 // String method describes the current state.
-func snapshotValue(v any) slog.Value {
+func freezeLogValue(v any) slog.Value {
 	switch x := v.(type) {
 	case hclog.Format:
 		if len(x) == 0 {

@@ -53,7 +53,7 @@ func OpenLineFile(c LineFileConfig) (*LineFile, error) {
 		gapLine: func(lines int, _ string) []byte { return c.GapLine(lines) },
 		onLost:  c.OnLost,
 	}
-	if err := f.createLiveFile(); err != nil {
+	if err := f.openAndPruneArchives(); err != nil {
 		return nil, err
 	}
 	if f.regular { // an older file may have another mode

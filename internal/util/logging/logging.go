@@ -103,7 +103,7 @@ func Open(c Config) (*Logs, error) {
 		}
 	}
 	if c.File != "" {
-		f, err := openFile(c)
+		f, err := openRotatingFile(c)
 		if err != nil {
 			return nil, fmt.Errorf("log_file: %w", err)
 		}
@@ -117,7 +117,7 @@ func Open(c Config) (*Logs, error) {
 	if sys != nil {
 		l.syslog = newOutput(sys, maxSyslogBacklog)
 		sys.report, sys.format = l.newReporter(l.syslog), l.formatInternalLine
-		sys.connectFirst()
+		sys.connectOrWarn()
 		l.syslog.start()
 	}
 	return l, nil

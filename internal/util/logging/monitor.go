@@ -70,7 +70,7 @@ func (s *Subscription) Close() {
 func (s *Subscription) run() {
 	defer close(s.lines)
 	for {
-		lines, dropped, ok := s.queue.takeAll()
+		lines, dropped, ok := s.queue.waitAndTakeAll()
 		if !ok {
 			return
 		}

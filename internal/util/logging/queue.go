@@ -77,9 +77,9 @@ func (q *queue) notify() {
 	}
 }
 
-// takeAll waits for lines and returns all of them, with the number of lines that were dropped before
+// waitAndTakeAll waits for lines and returns all of them, with the number of lines that were dropped before
 // the first one. It returns false if the queue is closed and empty. Only one goroutine may call it.
-func (q *queue) takeAll() (lines []queuedLine, dropped int, ok bool) {
+func (q *queue) waitAndTakeAll() (lines []queuedLine, dropped int, ok bool) {
 	for {
 		q.mu.Lock()
 		lines, dropped, closed := q.lines, q.dropped, q.closed
@@ -112,14 +112,14 @@ type output struct {
 	err   error // of sink.close; read after wg.Wait
 }
 
-func newOutput(s sink, backlog int) *output {
-	return &output{queue: newQueue(backlog), sink: s, quit: make(chan struct{})}
+func newOutput(s sink, maxBacklogBytes int) *output {
+	return &output{queue: newQueue(maxBacklogBytes), sink: s, quit: make(chan struct{})}
 }
 
 func (o *output) start() {
 	o.wg.Go(func() {
 		for {
-			lines, dropped, ok := o.queue.takeAll()
+			lines, dropped, ok := o.queue.waitAndTakeAll()
 			if !ok {
 				o.err = o.sink.close()
 				return

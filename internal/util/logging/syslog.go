@@ -54,11 +54,11 @@ func newSyslogWriter(facility string, paths []string) (*syslogWriter, error) {
 	return &syslogWriter{facility: code, paths: paths}, nil
 }
 
-// connectFirst connects to the daemon before the first line, so that a warning appears at the
+// connectOrWarn connects to the daemon before the first line, so that a warning appears at the
 // start.
-func (w *syslogWriter) connectFirst() {
+func (w *syslogWriter) connectOrWarn() {
 	if err := w.connect(); err != nil {
-		w.reportMissing(err)
+		w.warnNoDaemonOnce(err)
 	}
 }
 
@@ -83,8 +83,8 @@ func (w *syslogWriter) connect() error {
 	return errs[0]
 }
 
-// reportMissing reports once that there is no daemon, with a suggestion.
-func (w *syslogWriter) reportMissing(err error) {
+// warnNoDaemonOnce reports once that there is no daemon, with a suggestion.
+func (w *syslogWriter) warnNoDaemonOnce(err error) {
 	if w.down {
 		return
 	}
@@ -98,17 +98,17 @@ func (w *syslogWriter) reportMissing(err error) {
 func (w *syslogWriter) write(lines []queuedLine, dropped int, quit <-chan struct{}) {
 	if dropped > 0 {
 		note := w.format(slog.LevelWarn, "log lines dropped because syslog did not accept them", slog.Int("lines", dropped))
-		w.writeOne(queuedLine{note, slog.LevelWarn}, quit)
+		w.writeLineWithRetry(queuedLine{note, slog.LevelWarn}, quit)
 	}
 	for _, q := range lines {
-		if !w.writeOne(q, quit) {
+		if !w.writeLineWithRetry(q, quit) {
 			return
 		}
 	}
 }
 
-// writeOne reports whether the line was written. It retries until quit is closed.
-func (w *syslogWriter) writeOne(q queuedLine, quit <-chan struct{}) bool {
+// writeLineWithRetry reports whether the line was written. It retries until quit is closed.
+func (w *syslogWriter) writeLineWithRetry(q queuedLine, quit <-chan struct{}) bool {
 	for {
 		err := w.connect()
 		if err == nil {
@@ -127,7 +127,7 @@ func (w *syslogWriter) writeOne(q queuedLine, quit <-chan struct{}) bool {
 				}
 			}
 		}
-		w.reportMissing(err)
+		w.warnNoDaemonOnce(err)
 		if !sleepUnlessQuit(syslogRetry, quit) {
 			return false
 		}

@@ -76,14 +76,14 @@ func (p *ALPNMux) Run(ctx context.Context, ready func()) error {
 		ctx, cancel := context.WithCancel(ctx)
 		drop[n] = cancel
 		reading.Go(func() {
-			to, conn := p.classifyConn(ctx, conn)
+			to, conn := p.selectListenerByALPN(ctx, conn)
 			to.deliverConn(ctx, conn)
 		})
 	}
 }
 
-// classifyConn reads the ClientHello and returns the matching listener, with a connection that replays the message.
-func (p *ALPNMux) classifyConn(ctx context.Context, conn net.Conn) (*muxListener, net.Conn) {
+// selectListenerByALPN reads the ClientHello and returns the matching listener, with a connection that replays the message.
+func (p *ALPNMux) selectListenerByALPN(ctx context.Context, conn net.Conn) (*muxListener, net.Conn) {
 	stop := context.AfterFunc(ctx, func() { _ = conn.SetReadDeadline(time.Unix(1, 0)) })
 	defer stop()
 	_ = conn.SetReadDeadline(time.Now().Add(clientHelloTimeout)) // a closed connection is noticed below

@@ -41,10 +41,10 @@ func (SystemHost) Expand(text string) (string, error) {
 // PrivateIPv4 implements Host.
 func (SystemHost) PrivateIPv4() ([]netip.Addr, error) {
 	all, err := interfaceAddrs()
-	return filterPrivateIPv4(all), err
+	return privateIPv4OrLoopback(all), err
 }
 
-func filterPrivateIPv4(all []netip.Addr) []netip.Addr {
+func privateIPv4OrLoopback(all []netip.Addr) []netip.Addr {
 	if hasOnlyLoopback(all) {
 		return []netip.Addr{netip.AddrFrom4([4]byte{127, 0, 0, 1})}
 	}
@@ -56,10 +56,10 @@ func filterPrivateIPv4(all []netip.Addr) []netip.Addr {
 // PublicIPv6 implements Host.
 func (SystemHost) PublicIPv6() ([]netip.Addr, error) {
 	all, err := interfaceAddrs()
-	return filterPublicIPv6(all), err
+	return publicIPv6OrLoopback(all), err
 }
 
-func filterPublicIPv6(all []netip.Addr) []netip.Addr {
+func publicIPv6OrLoopback(all []netip.Addr) []netip.Addr {
 	if hasOnlyLoopback(all) && slices.Contains(all, netip.IPv6Loopback()) {
 		return []netip.Addr{netip.IPv6Loopback()}
 	}

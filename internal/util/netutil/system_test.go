@@ -20,10 +20,10 @@ func TestAddressesToAdvertise(t *testing.T) {
 		{"IPv6 of both kinds", []string{"::1", "fd00::1", "2001:db8::1"}, nil, []string{"2001:db8::1"}},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			if got := filterPrivateIPv4(parseAddrs(c.all...)); !slices.Equal(got, parseAddrs(c.v4...)) {
+			if got := privateIPv4OrLoopback(parseAddrs(c.all...)); !slices.Equal(got, parseAddrs(c.v4...)) {
 				t.Errorf("private IPv4 of %v = %v, want %v", c.all, got, c.v4)
 			}
-			if got := filterPublicIPv6(parseAddrs(c.all...)); !slices.Equal(got, parseAddrs(c.v6...)) {
+			if got := publicIPv6OrLoopback(parseAddrs(c.all...)); !slices.Equal(got, parseAddrs(c.v6...)) {
 				t.Errorf("public IPv6 of %v = %v, want %v", c.all, got, c.v6)
 			}
 		})

@@ -17,7 +17,7 @@ import (
 // that only its owner can read, and stays unchanged if write fails. Anything else is written in place: pipes, devices,
 // and open descriptors such as /dev/stdout. Opening a named pipe blocks until it has a reader.
 func Write(name string, write func(*os.File) error) error {
-	path, err := replaceablePath(name)
+	path, err := resolveRegularFilePath(name)
 	if err != nil {
 		return err
 	}
@@ -55,9 +55,9 @@ func WriteBytes(name string, content []byte) error {
 // maxLinks is the length of the longest chain of symbolic links, as on Linux.
 const maxLinks = 40
 
-// replaceablePath resolves symbolic links and returns the path of the regular file that name is or would create, or ""
+// resolveRegularFilePath resolves symbolic links and returns the path of the regular file that name is or would create, or ""
 // if name is something else.
-func replaceablePath(name string) (string, error) {
+func resolveRegularFilePath(name string) (string, error) {
 	// The kernel follows the links first, because it rejects those that another user has planted in a shared directory.
 	if info, err := os.Stat(name); err == nil && !info.Mode().IsRegular() {
 		return "", nil
