@@ -61,7 +61,7 @@ const requestTimeout = 30 * time.Second
 
 // executeActionsCmd returns a command that executes an effect's actions. draft is the file whose text they write, or
 // "".
-func executeActionsCmd(feed source.Feed, e page.Effect, draft string) tea.Cmd {
+func executeActionsCmd(feed source.Feed, e page.Effect, draftFile string) tea.Cmd {
 	return func() tea.Msg {
 		timeout := requestTimeout
 		for _, a := range e.Actions {
@@ -69,7 +69,7 @@ func executeActionsCmd(feed source.Feed, e page.Effect, draft string) tea.Cmd {
 		}
 		ctx, stop := context.WithTimeout(context.Background(), timeout)
 		defer stop()
-		msg := actionsDoneMsg{actions: e.Actions, done: e.Done, unselect: e.Unselect, draft: draft}
+		msg := actionsDoneMsg{actions: e.Actions, done: e.Done, unselect: e.Unselect, draft: draftFile}
 		for i, a := range e.Actions {
 			if msg.outcome, msg.err = feed.Do(ctx, a); msg.err != nil {
 				msg.actions = e.Actions[i:]
@@ -96,7 +96,7 @@ func (msg *actionsDoneMsg) failureMessage() string {
 func fetchKeysCmd(c *Config, f page.Fetch, origin requester) tea.Cmd {
 	reader := c.keyReader()
 	return func() tea.Msg {
-		read, err := readRanges(context.Background(), reader, f.Ranges)
+		read, err := readKeyRanges(context.Background(), reader, f.Ranges)
 		return continuationMsg{origin, func() page.Effect { return f.Then(read, err) }}
 	}
 }
@@ -115,7 +115,7 @@ func (c *Config) keyReader() func(context.Context, source.KeyRange) ([]source.Ke
 	}
 }
 
-func readRanges(ctx context.Context, readKeys func(context.Context, source.KeyRange) ([]source.Key, error), ranges []source.KeyRange) ([][]source.Key, error) {
+func readKeyRanges(ctx context.Context, readKeys func(context.Context, source.KeyRange) ([]source.Key, error), ranges []source.KeyRange) ([][]source.Key, error) {
 	ctx, stop := context.WithTimeout(ctx, requestTimeout)
 	defer stop()
 	read := make([][]source.Key, len(ranges))
@@ -128,8 +128,8 @@ func readRanges(ctx context.Context, readKeys func(context.Context, source.KeyRa
 	return read, nil
 }
 
-// queryDNSCmd returns a command that sends a DNS query.
-func queryDNSCmd(feed source.Feed, e page.Effect) tea.Cmd {
+// probeDNSCmd returns a command that sends a DNS query.
+func probeDNSCmd(feed source.Feed, e page.Effect) tea.Cmd {
 	q := *e.Probe
 	return func() tea.Msg {
 		ctx, stop := context.WithTimeout(context.Background(), requestTimeout)

@@ -70,8 +70,8 @@ func (c *clusterView) readOnlyReason() string {
 	return ""
 }
 
-// waitForChange returns a command that sleeps for delay and then waits for the next state change.
-func (c *clusterView) waitForChange(delay time.Duration) tea.Cmd {
+// waitForChangeCmd returns a command that sleeps for delay and then waits for the next state change.
+func (c *clusterView) waitForChangeCmd(delay time.Duration) tea.Cmd {
 	changed, closed := c.Session.Feed.Changed(), c.closed
 	return func() tea.Msg {
 		if delay > 0 {

@@ -27,20 +27,20 @@ type menuCommand struct {
 	values []string
 }
 
-// menuCommands returns the commands that the model executes.
-func menuCommands(env *page.Env, n menuArguments) []menuCommand {
+// builtinMenuCommands returns the commands that the model executes.
+func builtinMenuCommands(env *page.Env, args menuArguments) []menuCommand {
 	var contexts []string
 	for _, c := range env.Contexts {
 		contexts = append(contexts, c.Name)
 	}
 	return []menuCommand{
 		{"search", "TEXT", "list everything with this name", nil},
-		{"filter", "TEXT", "show only rows that match", n.Filters},
+		{"filter", "TEXT", "show only rows that match", args.Filters},
 		{"at", "TIME", "show the state at a time, such as 14:03, or 5m ago", nil},
 		{"now", "", "return to the current state", nil},
 		{"ctx", "NAME", "switch to another context", contexts},
 		{"dc", "NAME", "switch to another datacenter", env.State.Datacenters.Names},
-		{"run", "NAME", "run one of your commands", n.Commands},
+		{"run", "NAME", "run one of your commands", args.Commands},
 		{"output", "", "show the output of your last command", nil},
 		{"theme", "NAME", "change the colours", ui.ThemeNames()},
 		{"help", "", "list the keys", nil},
@@ -50,7 +50,7 @@ func menuCommands(env *page.Env, n menuArguments) []menuCommand {
 
 // Open returns an effect that opens the menu.
 func (m *commandMenu) Open(env *page.Env, n menuArguments) page.Effect {
-	commands := menuCommands(env, n)
+	commands := builtinMenuCommands(env, n)
 	menu := ui.NewPicker(ui.Picker{
 		Heading:       "Command",
 		AllowFreeText: true,
@@ -138,16 +138,16 @@ func (m *commandMenu) recentItems() []*ui.Item {
 }
 
 // argumentItems returns the arguments of the command word that match partial.
-func argumentItems(commands []menuCommand, word, partial string) []*ui.Item {
+func argumentItems(commands []menuCommand, commandName, partial string) []*ui.Item {
 	q := ui.ParseQuery(partial)
 	var out []*ui.Item
 	for _, c := range commands {
-		if c.name != word {
+		if c.name != commandName {
 			continue
 		}
 		for _, v := range c.values {
 			if q.Rank(v) <= ui.MatchSubstring {
-				out = append(out, commandLineItem(word+" "+v))
+				out = append(out, commandLineItem(commandName+" "+v))
 			}
 		}
 	}

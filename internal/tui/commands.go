@@ -34,8 +34,8 @@ type commandDoneMsg struct {
 // maxStderrBytes limits the stderr that is kept from a command that uses the terminal.
 const maxStderrBytes = 64 << 10
 
-// startCommand returns a tea.Cmd that runs a custom command on behalf of the page origin.
-func (c *commandRunner) startCommand(p *command.Prepared, origin *pageVisit, now func() time.Time) tea.Cmd {
+// runCustomCommandCmd returns a tea.Cmd that runs a custom command on behalf of the page origin.
+func (c *commandRunner) runCustomCommandCmd(p *command.Prepared, origin *pageVisit, now func() time.Time) tea.Cmd {
 	startedAt := now()
 	if p.Terminal {
 		errs := proc.NewTailBuffer(maxStderrBytes)
@@ -58,8 +58,8 @@ func (c *commandRunner) startCommand(p *command.Prepared, origin *pageVisit, now
 	}
 }
 
-// prepareCommand looks up a custom command by name and expands its templates.
-func (m *Model) prepareCommand(name string) (*command.Prepared, error) {
+// prepareCustomCommand looks up a custom command by name and expands its templates.
+func (m *Model) prepareCustomCommand(name string) (*command.Prepared, error) {
 	env := m.pageEnv()
 	target := command.Target{ReadOnlyReason: env.ReadOnlyReason, CommonFields: env.CommonFields(m.c.Session.Context), Environ: m.c.Session.commandEnviron(m.cluster.state.Connection.Address)}
 	if p, ok := m.history.current.page.(page.ObjectSelector); ok {
@@ -68,9 +68,9 @@ func (m *Model) prepareCommand(name string) (*command.Prepared, error) {
 	return command.Prepare(m.c.Commands, name, target)
 }
 
-// runCommand runs a custom command, after confirmation if it requires one.
-func (m *Model) runCommand(name string) tea.Cmd {
-	p, err := m.prepareCommand(name)
+// confirmAndRunCommand runs a custom command, after confirmation if it requires one.
+func (m *Model) confirmAndRunCommand(name string) tea.Cmd {
+	p, err := m.prepareCustomCommand(name)
 	if err != nil {
 		text := err.Error()
 		m.setNotice(ui.Warning, strings.ToUpper(text[:1])+text[1:]+".")
@@ -81,7 +81,7 @@ func (m *Model) runCommand(name string) tea.Cmd {
 		if !p.Terminal {
 			m.setNotice(ui.Info, "Running "+p.Name+"…")
 		}
-		return m.commands.startCommand(p, m.history.current, m.c.Now)
+		return m.commands.runCustomCommandCmd(p, m.history.current, m.c.Now)
 	}
 	q := p.ConfirmDialog(m.cluster.displayName(), m.c.Session.ConfirmText)
 	if q == nil {

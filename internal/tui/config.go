@@ -32,10 +32,10 @@ type Session struct {
 }
 
 // commandEnviron returns the environment that connects a command to the same cluster through the agent at address.
-func (s *Session) commandEnviron(address string) []string {
+func (s *Session) commandEnviron(agentAddr string) []string {
 	env := append(os.Environ(), s.Environ...)
-	if address != "" {
-		env = append(env, "CONSUL_HTTP_ADDR="+address)
+	if agentAddr != "" {
+		env = append(env, "CONSUL_HTTP_ADDR="+agentAddr)
 	}
 	if s.Datacenter != "" {
 		env = append(env, "CTL_DATACENTER="+s.Datacenter)
@@ -50,7 +50,7 @@ type Config struct {
 	Start page.Page
 	// Keys is the key map; nil means the default one.
 	Keys *ui.KeyMap
-	// Looks are the configured colors and symbols. The terminal reports whether its background is light and how many
+	// Looks holds the configured colors and symbols. The terminal reports whether its background is light and how many
 	// colors it supports.
 	Looks ui.ThemeOptions
 	// Contexts are the available contexts; Connect connects to one of them.
@@ -84,7 +84,7 @@ type Config struct {
 	ReportDir, Version string
 }
 
-func (c *Config) looksWithAccent() ui.ThemeOptions {
+func (c *Config) themeOptionsWithAccent() ui.ThemeOptions {
 	l := c.Looks
 	l.Accent = c.Session.Accent
 	return l

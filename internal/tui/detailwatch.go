@@ -50,8 +50,8 @@ func (f *detailWatcher) startDebounce() tea.Cmd {
 	return tea.Tick(selectionDebounce, func(time.Time) tea.Msg { return msg })
 }
 
-// handleSettled starts watching the row if it is still selected. Otherwise it restarts the debounce timer.
-func (f *detailWatcher) handleSettled(msg selectionSettledMsg) tea.Cmd {
+// watchIfStillSelected starts watching the row if it is still selected. Otherwise it restarts the debounce timer.
+func (f *detailWatcher) watchIfStillSelected(msg selectionSettledMsg) tea.Cmd {
 	f.waiting = false
 	if f.wanted != msg.target {
 		return f.startDebounce()

@@ -45,8 +45,8 @@ type (
 	}
 )
 
-// startEdit starts editing a value by writing its draft.
-func (e *editor) startEdit(v *page.Edit) tea.Cmd {
+// writeDraftCmd starts editing a value by writing its draft.
+func (e *editor) writeDraftCmd(v *page.Edit) tea.Cmd {
 	dir := e.draftDir
 	return func() tea.Msg {
 		file, err := writeDraft(dir, v)
@@ -55,7 +55,7 @@ func (e *editor) startEdit(v *page.Edit) tea.Cmd {
 }
 
 // writeDraft writes the text to a file that only the operator can read.
-func writeDraft(dir string, e *page.Edit) (string, error) {
+func writeDraft(dir string, edit *page.Edit) (string, error) {
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return "", fmt.Errorf("create the directory of drafts: %w", err)
 	}
@@ -64,7 +64,7 @@ func writeDraft(dir string, e *page.Edit) (string, error) {
 			return '_'
 		}
 		return r
-	}, e.Name)
+	}, edit.Name)
 	ext := filepath.Ext(name)
 	base := strings.TrimSuffix(name, ext)
 	if len(base) > 60 {
@@ -78,15 +78,15 @@ func writeDraft(dir string, e *page.Edit) (string, error) {
 	if err != nil {
 		return "", fmt.Errorf("write a draft: %w", err)
 	}
-	_, err = f.Write(e.Text)
+	_, err = f.Write(edit.Text)
 	if err := errors.Join(err, f.Close()); err != nil {
 		return "", fmt.Errorf("write a draft: %w", err)
 	}
 	return f.Name(), nil
 }
 
-// handleStep runs the step that comes after msg.
-func (e *editor) handleStep(msg tea.Msg) (page.Effect, tea.Cmd) {
+// advanceEdit runs the step that comes after msg.
+func (e *editor) advanceEdit(msg tea.Msg) (page.Effect, tea.Cmd) {
 	switch msg := msg.(type) {
 	case draftWrittenMsg:
 		if msg.err != nil {
@@ -127,27 +127,27 @@ func (e *editor) saveEditedText(msg draftReadMsg) (page.Effect, tea.Cmd) {
 		text = bytes.TrimSuffix(text, []byte("\n"))
 	}
 	if bytes.Equal(text, msg.edit.Text) {
-		return page.Effect{Message: "Not changed, so nothing was written.", Level: ui.Info}, removeDraft(msg.file)
+		return page.Effect{Message: "Not changed, so nothing was written.", Level: ui.Info}, removeDraftCmd(msg.file)
 	}
 	e.unsavedDraft = msg.file
 	return msg.edit.Saved(text), nil
 }
 
-// finishDraft removes a draft after its text was written to the cluster, unless the write failed with err.
-func (e *editor) finishDraft(draft string, err error) tea.Cmd {
+// removeDraftIfSaved removes a draft after its text was written to the cluster, unless the write failed with err.
+func (e *editor) removeDraftIfSaved(draft string, saveErr error) tea.Cmd {
 	if draft == "" {
 		return nil
 	}
 	if e.unsavedDraft == draft {
 		e.unsavedDraft = ""
 	}
-	if err != nil {
+	if saveErr != nil {
 		return nil
 	}
-	return removeDraft(draft)
+	return removeDraftCmd(draft)
 }
 
-func removeDraft(file string) tea.Cmd {
+func removeDraftCmd(file string) tea.Cmd {
 	return func() tea.Msg {
 		if err := os.Remove(file); err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return noticeMsg{"The draft " + file + " could not be deleted: " + err.Error(), ui.Warning}

@@ -57,7 +57,7 @@ func encodePage(ext string, p page.Page, env *page.Env) ([]byte, error) {
 		for _, row := range rows {
 			cells := make([]string, len(row))
 			for i, text := range row {
-				cells[i] = escapeCSVCell(text)
+				cells[i] = escapeCSVFormula(text)
 			}
 			if err := w.Write(cells); err != nil {
 				return nil, fmt.Errorf("write csv: %w", err)
@@ -74,9 +74,9 @@ func encodePage(ext string, p page.Page, env *page.Env) ([]byte, error) {
 	return b.Bytes(), nil
 }
 
-// escapeCSVCell guards against CSV formula injection. Anyone allowed to register a service chooses its name, and
+// escapeCSVFormula guards against CSV formula injection. Anyone allowed to register a service chooses its name, and
 // spreadsheets evaluate a name such as "=cmd()"; a leading apostrophe makes it plain text. The web UI does the same.
-func escapeCSVCell(text string) string {
+func escapeCSVFormula(text string) string {
 	number, negative := strings.CutPrefix(text, "-")
 	if text != "" && strings.Contains("=+@\t\r", text[:1]) || negative && (number == "" || strings.Trim(number, "0123456789.") != "") {
 		return "'" + text

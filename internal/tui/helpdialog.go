@@ -7,9 +7,9 @@ import (
 	"github.com/ctl-sh/ctl/internal/tui/ui"
 )
 
-// helpDialog returns an effect that lists the shortcuts: the page's first, then all others. Enter executes the selected
+// openHelpDialog returns an effect that lists the shortcuts: the page's first, then all others. Enter executes the selected
 // action.
-func helpDialog(env *page.Env, p page.Page) page.Effect {
+func openHelpDialog(env *page.Env, p page.Page) page.Effect {
 	foot := "type to search, enter does it, esc closes"
 	if env.ReadOnlyReason != "" {
 		foot = "without changes: " + env.ReadOnlyReason
@@ -29,8 +29,8 @@ func helpDialog(env *page.Env, p page.Page) page.Effect {
 
 // shortcutItems returns the available actions that match text. Word-prefix matches come before substring matches;
 // within each group, the page's hints come first.
-func shortcutItems(env *page.Env, hints []ui.Hint, title, text string) []*ui.Item {
-	q := ui.ParseQuery(text)
+func shortcutItems(env *page.Env, hints []ui.Hint, pageTitle, query string) []*ui.Item {
+	q := ui.ParseQuery(query)
 	var out, inside []*ui.Item
 	listed := map[ui.Action]bool{}
 	add := func(b ui.Binding, what, group string) {
@@ -51,7 +51,7 @@ func shortcutItems(env *page.Env, hints []ui.Hint, title, text string) []*ui.Ite
 		}
 	}
 	for _, h := range hints {
-		add(env.Keys.Binding(h.Action), env.Keys.DescribeHint(h), title)
+		add(env.Keys.Binding(h.Action), env.Keys.DescribeHint(h), pageTitle)
 	}
 	for _, moves := range []bool{false, true} { // navigation last, because it is familiar
 		for _, b := range env.Keys.Bindings() {

@@ -71,8 +71,8 @@ func (t *history) navigate(a ui.Action) bool {
 	return true
 }
 
-// goBack returns to the current page's parent. It returns false if there is none.
-func (t *history) goBack() bool {
+// goToParent returns to the current page's parent. It returns false if there is none.
+func (t *history) goToParent() bool {
 	if t.current.parent == nil {
 		return false
 	}
@@ -80,8 +80,8 @@ func (t *history) goBack() bool {
 	return true
 }
 
-// recentResults returns the recently opened objects, newest first, except the current one. open reopens a visit.
-func (t *history) recentResults(open func(*pageVisit)) []*pages.Result {
+// recentVisitResults returns the recently opened objects, newest first, except the current one. open reopens a visit.
+func (t *history) recentVisitResults(open func(*pageVisit)) []*pages.Result {
 	var out []*pages.Result
 	seen := map[string]bool{t.current.page.Path(): true}
 	for _, v := range slices.Backward(t.visits) {
@@ -99,8 +99,8 @@ func (t *history) currentGrid() ui.Grid {
 	return g
 }
 
-// findScreenVisit returns the last visit to the top-level screen with the given title, or nil.
-func (t *history) findScreenVisit(title string) *pageVisit {
+// lastVisitToScreen returns the last visit to the top-level screen with the given title, or nil.
+func (t *history) lastVisitToScreen(title string) *pageVisit {
 	for _, v := range slices.Backward(t.visits) {
 		if v.parent == nil && v.page.Title() == title {
 			return v

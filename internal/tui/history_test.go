@@ -27,20 +27,20 @@ func TestHistory(t *testing.T) {
 			t.Fatalf("step %d, %s: at %s, %v, want %s, %v", i, step.do, tr.current.page.Title(), ok, step.want.page.Title(), step.ok)
 		}
 	}
-	if tr.goBack() {
+	if tr.goToParent() {
 		t.Error("back() = true for a page without a parent")
 	}
 	tr.push(c)
 	if got := tr.current.breadcrumbs(); len(got) != 2 || got[0] != b.page || got[1] != c.page {
 		t.Errorf("the path to c is %v, want b and c", got)
 	}
-	if !tr.goBack() || tr.current != b {
+	if !tr.goToParent() || tr.current != b {
 		t.Errorf("back from c is at %s, want b", tr.current.page.Title())
 	}
-	if v := tr.findScreenVisit("c"); v != nil {
+	if v := tr.lastVisitToScreen("c"); v != nil {
 		t.Error("screen() returned a page that was opened from another one")
 	}
-	if v := tr.findScreenVisit("a"); v != a {
+	if v := tr.lastVisitToScreen("a"); v != a {
 		t.Errorf("the visit to screen a is %v, want the one that was made", v)
 	}
 	for i := range 3 * maxVisits {

@@ -22,7 +22,7 @@ func (m *Model) handleKey(key, text string) tea.Cmd {
 		if !entered {
 			return nil
 		}
-		return m.applyFilter(line)
+		return m.applyFilterAndSearch(line)
 	}
 	a := m.c.Keys.Action(key)
 	if a == ui.NoAction {
@@ -36,8 +36,8 @@ func (m *Model) handleKey(key, text string) tea.Cmd {
 	return m.doAction(a)
 }
 
-// applyFilter applies an entered filter, and searches for it if the page is a page.Searcher.
-func (m *Model) applyFilter(text string) tea.Cmd {
+// applyFilterAndSearch applies an entered filter, and searches for it if the page is a page.Searcher.
+func (m *Model) applyFilterAndSearch(text string) tea.Cmd {
 	e := savedFilters(m.c.Filters).applyToGrid(m.history.currentGrid(), text)
 	if s, ok := m.history.current.page.(page.Searcher); ok && e.Message == "" {
 		e = s.Search(m.pageEnv())
@@ -45,8 +45,8 @@ func (m *Model) applyFilter(text string) tea.Cmd {
 	return m.applyEffect(e)
 }
 
-// executeCommandLine executes a command typed in the command menu.
-func (m *Model) executeCommandLine(line string) tea.Cmd {
+// executeMenuCommand executes a command typed in the command menu.
+func (m *Model) executeMenuCommand(line string) tea.Cmd {
 	word, rest, _ := strings.Cut(line, " ")
 	rest = strings.TrimSpace(rest)
 	switch word {
@@ -55,7 +55,7 @@ func (m *Model) executeCommandLine(line string) tea.Cmd {
 	case "help", "?":
 		return m.doAction(ui.Help)
 	case "filter":
-		return m.applyFilter(rest)
+		return m.applyFilterAndSearch(rest)
 	case "theme":
 		if !slices.Contains(ui.ThemeNames(), rest) {
 			m.setNotice(ui.Warning, "There is no such theme: use "+strings.Join(ui.ThemeNames(), ", ")+".")
@@ -70,11 +70,11 @@ func (m *Model) executeCommandLine(line string) tea.Cmd {
 			return m.applyEffect(page.Effect{Switch: &page.Switch{Context: rest}})
 		}
 	case "at":
-		return m.applyEffect(m.cluster.parseAndShowTime(rest))
+		return m.applyEffect(m.cluster.showStateAtTypedTime(rest))
 	case "now":
 		return m.applyEffect(m.cluster.resumeLive())
 	case "run":
-		return m.runCommand(rest)
+		return m.confirmAndRunCommand(rest)
 	case "output":
 		if m.commands.lastOutput == nil {
 			m.setNotice(ui.Info, "None of your commands has written any output yet.")
@@ -97,7 +97,7 @@ func (m *Model) executeCommandLine(line string) tea.Cmd {
 
 // menuArguments returns the configured names that the command menu offers as arguments.
 func (m *Model) menuArguments() menuArguments {
-	n := menuArguments{Filters: savedFilters(m.c.Filters).completeName("", "")}
+	n := menuArguments{Filters: savedFilters(m.c.Filters).nameCompletions("", "")}
 	for _, c := range m.c.Commands {
 		n.Commands = append(n.Commands, c.Name)
 	}
@@ -110,7 +110,7 @@ func (m *Model) doAction(a ui.Action) tea.Cmd {
 		return m.openScreen(p)
 	}
 	if name, ok := a.Command(); ok {
-		return m.runCommand(name)
+		return m.confirmAndRunCommand(name)
 	}
 	switch a {
 	case ui.NoAction:
@@ -120,16 +120,16 @@ func (m *Model) doAction(a ui.Action) tea.Cmd {
 	case ui.Help:
 		env := m.pageEnv()
 		env.DeniedActions = m.permissions.DeniedActions(env, m.history.current.page)
-		return m.applyEffect(helpDialog(env, m.history.current.page))
+		return m.applyEffect(openHelpDialog(env, m.history.current.page))
 	case ui.Search:
-		return m.applyEffect(m.search.Open(m.pageEnv, m.history.recentResults(m.showVisit)))
+		return m.applyEffect(m.search.Open(m.pageEnv, m.history.recentVisitResults(m.showVisit)))
 	case ui.Find:
 		m.prompt.openForGrid(m.history.currentGrid(), m.c.Filters)
 		return nil
 	case ui.Prompt:
 		return m.applyEffect(m.menu.Open(m.pageEnv(), m.menuArguments()))
 	case ui.Back:
-		m.backOrClear()
+		m.clearFilterOrGoBack()
 		return nil
 	case ui.Previous, ui.Next, ui.LastView:
 		if m.history.navigate(a) {
@@ -145,7 +145,7 @@ func (m *Model) doAction(a ui.Action) tea.Cmd {
 		}
 		return m.applyEffect(page.Effect{Open: p})
 	case ui.Token:
-		return m.applyEffect(tokenDialog(m.pageEnv(), m.c.Session.Datacenter, ""))
+		return m.applyEffect(promptForToken(m.pageEnv(), m.c.Session.Datacenter, ""))
 	case ui.Mouse:
 		m.mouse.enabled = !m.mouse.enabled
 		if m.mouse.enabled {
@@ -184,7 +184,7 @@ func (m *Model) doAction(a ui.Action) tea.Cmd {
 
 // openScreen opens a top-level screen. If it was open before, the last visit is restored with its selection.
 func (m *Model) openScreen(p page.Page) tea.Cmd {
-	v := m.history.findScreenVisit(p.Title())
+	v := m.history.lastVisitToScreen(p.Title())
 	switch v {
 	case nil:
 		return m.openPage(p, nil)
@@ -195,16 +195,16 @@ func (m *Model) openScreen(p page.Page) tea.Cmd {
 	return nil
 }
 
-// backOrClear does the first of these that applies: clear the filter, dismiss the summary of missed changes, or return
+// clearFilterOrGoBack does the first of these that applies: clear the filter, dismiss the summary of missed changes, or return
 // to the parent page.
-func (m *Model) backOrClear() {
+func (m *Model) clearFilterOrGoBack() {
 	g := m.history.currentGrid()
 	switch {
 	case g.Filter() != "":
 		g.SetFilter("")
 	case m.cluster.state.Connection.Away.IsNoteworthy():
 		m.c.Session.Feed.DismissOutageSummary()
-	case m.history.goBack():
+	case m.history.goToParent():
 		m.showCurrent()
 	case m.cluster.historical != nil:
 		m.cluster.resumeLive()

@@ -71,14 +71,14 @@ type screenRenderer struct {
 // breadcrumb is the position of a page's name in the header, with its index in the path.
 type breadcrumb struct{ x, w, page int }
 
-// newScreenRenderer returns a screenRenderer with the given looks.
+// newScreenRenderer returns a screenRenderer with the given theme options.
 func newScreenRenderer(l ui.ThemeOptions) *screenRenderer {
 	s := &screenRenderer{}
 	s.SetLooks(l)
 	return s
 }
 
-// SetLooks changes the looks.
+// SetLooks rebuilds the theme from the given options.
 func (s *screenRenderer) SetLooks(l ui.ThemeOptions) {
 	s.Theme = ui.NewTheme(l)
 	s.faded = s.Theme.Faded()
@@ -364,17 +364,17 @@ func (s *screenRenderer) drawBanners(sc *scene, width, height int) []string {
 		if height < tallHeaderMinHeight {
 			text = g.Critical + " " + format.Age(sc.Now.Sub(conn.Since)) + " old"
 		}
-		add(s.Theme.Alarm, text+s.formatRetryStatus(sc))
+		add(s.Theme.Alarm, text+s.formatReconnectStatus(sc))
 	case conn.Link == source.Connecting && conn.Problem != nil:
-		add(s.Theme.Alarm, g.Critical+" no agent yet: "+conn.Problem.Text+s.formatRetryStatus(sc))
+		add(s.Theme.Alarm, g.Critical+" no agent yet: "+conn.Problem.Text+s.formatReconnectStatus(sc))
 	case sc.State.IsLeaderless():
-		add(s.Theme.Alarm, g.Critical+" no leader: reads are stale, writes are off"+s.formatRaftPeers(sc.State))
+		add(s.Theme.Alarm, g.Critical+" no leader: reads are stale, writes are off"+s.formatLeaderCandidates(sc.State))
 	}
 	if conn.Instead != "" && conn.Link == source.Connected {
 		add(s.Theme.Notice, conn.Instead+" does not answer: using "+conn.Agent.Node+" at "+conn.Address)
 	}
 	if a := conn.Away; a.IsNoteworthy() && conn.Link == source.Connected {
-		add(s.Theme.Notice, formatMissedChanges(a)+" ("+sc.Env.Keys.Key(ui.Back)+" hides this)")
+		add(s.Theme.Notice, formatOutageSummary(a)+" ("+sc.Env.Keys.Key(ui.Back)+" hides this)")
 	}
 	if height < tallHeaderMinHeight && len(out) > 1 {
 		out = out[:1]
@@ -382,8 +382,8 @@ func (s *screenRenderer) drawBanners(sc *scene, width, height int) []string {
 	return out
 }
 
-// formatRetryStatus describes the next reconnection attempt.
-func (s *screenRenderer) formatRetryStatus(sc *scene) string {
+// formatReconnectStatus describes the next reconnection attempt.
+func (s *screenRenderer) formatReconnectStatus(sc *scene) string {
 	conn, sep := &sc.State.Connection, " "+s.Theme.Glyphs.Dot+" "
 	text := sep + "trying now"
 	if !conn.RetryAt.IsZero() {
@@ -402,8 +402,8 @@ func (s *screenRenderer) formatRetryStatus(sc *scene) string {
 	return text
 }
 
-// formatRaftPeers lists the possible leaders and when they were last known to be alive.
-func (s *screenRenderer) formatRaftPeers(state *source.State) string {
+// formatLeaderCandidates lists the possible leaders and when they were last known to be alive.
+func (s *screenRenderer) formatLeaderCandidates(state *source.State) string {
 	var parts []string
 	for _, p := range state.Cluster.Peers {
 		text := cmp.Or(p.Name, p.ID)
@@ -423,8 +423,8 @@ func (s *screenRenderer) formatRaftPeers(state *source.State) string {
 	return " " + s.Theme.Glyphs.Dot + " " + strings.Join(parts, ", ")
 }
 
-// formatMissedChanges summarizes the changes that happened while disconnected.
-func formatMissedChanges(a *source.OutageSummary) string {
+// formatOutageSummary summarizes the changes that happened while disconnected.
+func formatOutageSummary(a *source.OutageSummary) string {
 	var parts []string
 	if a.Leader != "" {
 		parts = append(parts, "leader is now "+a.Leader)

@@ -40,7 +40,7 @@ type lineMode struct {
 // RunLineMode runs the dashboard in line mode until EOF, until the operator quits or until ctx is done.
 func RunLineMode(ctx context.Context, c Config, s Streams) error {
 	c.Looks.Dumb = true
-	m, err := loadModel(ctx, c)
+	m, err := newLoadedModel(ctx, c)
 	if err != nil {
 		return err
 	}
@@ -58,7 +58,7 @@ func RunLineMode(ctx context.Context, c Config, s Streams) error {
 			fmt.Fprintln(r.out)
 			return r.in.Err()
 		}
-		r.m.loadLatestState()
+		r.m.refreshFromFeed()
 		r.printNewEvents()
 		if quit := r.handleInput(ctx, strings.TrimSpace(r.in.Text())); quit {
 			return nil
@@ -114,15 +114,15 @@ func (r *lineMode) printPage() {
 	}
 	end := min(r.firstRow+rowsPerListing, len(s.Rows))
 	for i := r.firstRow; i < end; i++ {
-		r.printLine(strconv.Itoa(i+1) + ") " + formatRow(s.Titles, s.Rows[i]))
+		r.printLine(strconv.Itoa(i+1) + ") " + formatLabeledRow(s.Titles, s.Rows[i]))
 	}
 	if end < len(s.Rows) {
 		r.printLine("Rows " + strconv.Itoa(r.firstRow+1) + " to " + strconv.Itoa(end) + " of " + strconv.Itoa(len(s.Rows)) + "; next goes on.")
 	}
 }
 
-// formatRow returns a row as one line: the first column, then titles with values.
-func formatRow(titles, row []string) string {
+// formatLabeledRow returns a row as one line: the first column, then titles with values.
+func formatLabeledRow(titles, row []string) string {
 	var parts []string
 	for i, c := range row {
 		c = strings.TrimSpace(ui.Sanitize(c))
@@ -156,7 +156,7 @@ func (r *lineMode) handleInput(ctx context.Context, line string) (quit bool) {
 	case "":
 	case "b", "back":
 		r.firstRow = 0
-		r.goBack()
+		r.goToParent()
 		r.printPage()
 	case "n", "next":
 		if r.firstRow += rowsPerListing; r.firstRow >= len(r.m.history.current.page.Sheet(r.m.pageEnv()).Rows) {
@@ -182,7 +182,7 @@ func (r *lineMode) handleInput(ctx context.Context, line string) (quit bool) {
 	case "do":
 		r.doNamedAction(ctx, rest)
 	case "at":
-		r.printPlayback(r.m.cluster.parseAndShowTime(rest))
+		r.syncAndPrintPlayback(r.m.cluster.showStateAtTypedTime(rest))
 	case "h", "help", "?":
 		for _, b := range r.m.c.Keys.Bindings() {
 			r.printLine("do " + string(b.Action) + ": " + b.Help)
@@ -222,7 +222,7 @@ func (r *lineMode) selectRow(n int) bool {
 		return false
 	}
 	s.Select(n - 1)
-	r.printLine("Selected: " + formatRow(s.Titles, s.Rows[n-1]))
+	r.printLine("Selected: " + formatLabeledRow(s.Titles, s.Rows[n-1]))
 	return true
 }
 
@@ -255,7 +255,7 @@ func (r *lineMode) doNamedAction(ctx context.Context, text string) {
 		r.printLine("go PAGE opens one: there are " + strings.Join(pages.ScreenNames(), ", ") + ".")
 		return
 	case ui.Older, ui.Newer, ui.Present:
-		r.printPlayback(r.m.cluster.doPlaybackAction(b.Action, r.m.history.current.page))
+		r.syncAndPrintPlayback(r.m.cluster.doPlaybackAction(b.Action, r.m.history.current.page))
 		return
 	case ui.Token:
 		r.printLine("Restart with --token-file or CTL_HTTP_TOKEN: a token would be visible here.")
@@ -274,7 +274,7 @@ func (r *lineMode) doNamedAction(ctx context.Context, text string) {
 	}
 	if b.Action == ui.Maintain {
 		// The dialog lists the impact, which needs more data about the selected row.
-		r.m.syncBackgroundReads()
+		r.m.scheduleBackgroundReads()
 		r.m.detailWatcher.watchNow()
 		r.waitUntilLoaded(ctx)
 	}
@@ -287,7 +287,7 @@ func (r *lineMode) doNamedAction(ctx context.Context, text string) {
 
 // runCustomCommand runs a custom command and prints its output.
 func (r *lineMode) runCustomCommand(ctx context.Context, name string) {
-	p, err := r.m.prepareCommand(name)
+	p, err := r.m.prepareCustomCommand(name)
 	if err != nil {
 		r.printLine(err.Error())
 		return
@@ -305,19 +305,19 @@ func (r *lineMode) runCustomCommand(ctx context.Context, name string) {
 	r.printLine(p.Name + ": " + command.DescribeExit(err, r.m.c.Now().Sub(startedAt)))
 }
 
-// printPlayback prints e's message and the page at the new playback position.
-func (r *lineMode) printPlayback(e page.Effect) {
+// syncAndPrintPlayback prints e's message and the page at the new playback position.
+func (r *lineMode) syncAndPrintPlayback(e page.Effect) {
 	r.firstRow = 0
-	r.m.syncPlayback()
+	r.m.refreshIfPlaybackMoved()
 	if e.Message != "" {
 		r.printLine(e.Message)
 	}
 	r.printPage()
 }
 
-// goBack returns to the current page's parent.
-func (r *lineMode) goBack() {
-	if r.m.history.goBack() {
+// goToParent returns to the current page's parent.
+func (r *lineMode) goToParent() {
+	if r.m.history.goToParent() {
 		r.m.showCurrent()
 	}
 }
@@ -326,10 +326,10 @@ func (r *lineMode) goBack() {
 func (r *lineMode) waitUntilLoaded(ctx context.Context) {
 	ctx, stop := context.WithTimeout(ctx, OnceTimeout)
 	defer stop()
-	r.m.updateInterest()
-	r.m.surveyOnce(ctx)
+	r.m.sendInterestToFeed()
+	r.m.surveyContextsIfShown(ctx)
 	for {
-		r.m.loadLatestState()
+		r.m.refreshFromFeed()
 		p, state := r.m.history.current.page, r.m.cluster.state
 		if p.Ready(state) && r.m.detailWatcher.isLoaded(p, state) || state.Connection.Link == source.Lost {
 			r.m.history.current.page.Update(r.m.pageEnv())
@@ -346,7 +346,7 @@ func (r *lineMode) waitUntilLoaded(ctx context.Context) {
 // applyEffect executes the effects that a page requests, running dialogs in line mode.
 func (r *lineMode) applyEffect(ctx context.Context, e page.Effect) {
 	if e.Back {
-		r.goBack()
+		r.goToParent()
 	}
 	if e.Message != "" {
 		r.printLine(e.Message)
@@ -385,7 +385,7 @@ func (r *lineMode) applyEffect(ctx context.Context, e page.Effect) {
 		r.doNamedAction(ctx, string(e.Do))
 	}
 	if e.Fetch != nil {
-		read, err := readRanges(ctx, r.m.c.keyReader(), e.Fetch.Ranges)
+		read, err := readKeyRanges(ctx, r.m.c.keyReader(), e.Fetch.Ranges)
 		r.applyEffect(ctx, e.Fetch.Then(read, err))
 	}
 	if e.File != nil {
@@ -396,7 +396,7 @@ func (r *lineMode) applyEffect(ctx context.Context, e page.Effect) {
 		r.printLine("The " + e.CopyLabel + ": " + ui.Sanitize(e.Copy))
 	}
 	if e.Edit != nil {
-		r.editValue(ctx, e.Edit)
+		r.promptForNewValue(ctx, e.Edit)
 	}
 	if e.Switch != nil {
 		r.printLine("Restart with --context or --datacenter for another cluster.")
@@ -449,8 +449,8 @@ func (r *lineMode) readLine() string {
 	return strings.TrimSpace(r.in.Text())
 }
 
-// editValue reads a new value, terminated by a line with a single dot.
-func (r *lineMode) editValue(ctx context.Context, e *page.Edit) {
+// promptForNewValue reads a new value, terminated by a line with a single dot.
+func (r *lineMode) promptForNewValue(ctx context.Context, e *page.Edit) {
 	r.printLine("The value of " + ui.Sanitize(e.Name) + " is now:")
 	for _, l := range ui.SplitLines(string(e.Text)) {
 		r.printLine("  " + l)

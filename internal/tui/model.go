@@ -68,10 +68,10 @@ func (p *framePacer) nextDelay() time.Duration {
 	return min(drawTimeRatio*p.cost-p.cost, 500*time.Millisecond)
 }
 
-func (p *framePacer) markChanged() { p.changedAt = time.Now() }
+func (p *framePacer) startFrameTimer() { p.changedAt = time.Now() }
 
-// markDrawn records that all changes have been drawn.
-func (p *framePacer) markDrawn() {
+// recordFrameCost records that all changes have been drawn.
+func (p *framePacer) recordFrameCost() {
 	if !p.changedAt.IsZero() {
 		p.cost, p.changedAt = time.Since(p.changedAt), time.Time{}
 	}
@@ -88,14 +88,14 @@ func New(c Config) *Model {
 	m := &Model{c: c, mouse: mouseState{enabled: !c.NoMouse}, editor: editor{command: c.Editor, draftDir: c.DraftDir}, dirty: true}
 	m.cluster, m.permissions = newClusterView(&m.c), newPermissionCache(c.Session.Feed)
 	m.surveys.commands = &m.commands.Group
-	m.screen = newScreenRenderer(m.c.looksWithAccent())
+	m.screen = newScreenRenderer(m.c.themeOptionsWithAccent())
 	m.showVisit(&pageVisit{page: c.Start})
 	return m
 }
 
 // updateTheme rebuilds the theme after its properties have changed.
 func (m *Model) updateTheme() {
-	m.screen.SetLooks(m.c.looksWithAccent())
+	m.screen.SetLooks(m.c.themeOptionsWithAccent())
 	m.dirty = true
 }
 
@@ -103,7 +103,7 @@ func (m *Model) updateTheme() {
 func (m *Model) pageEnv() *page.Env {
 	env := &page.Env{State: m.cluster.state, Theme: m.screen.Theme, Keys: m.c.Keys, Now: m.c.Now(), Cluster: m.cluster.displayName(),
 		ConfirmText: m.c.Session.ConfirmText, ReadOnlyReason: m.cluster.readOnlyReason(), Contexts: m.c.Contexts, Details: m.details}
-	m.cluster.applyToEnv(env, m.history.current.page)
+	m.cluster.applyHistoricalState(env, m.history.current.page)
 	return env
 }
 
@@ -119,7 +119,7 @@ type (
 
 // Init implements tea.Model.
 func (m *Model) Init() tea.Cmd {
-	return tea.Batch(m.cluster.waitForChange(0), scheduleTick(), m.surveys.syncWithPage(m.history.current.page, &m.c), m.runInitialEffect())
+	return tea.Batch(m.cluster.waitForChangeCmd(0), scheduleTick(), m.surveys.startOrStopForPage(m.history.current.page, &m.c), m.runInitialEffect())
 }
 
 // scheduleTick schedules the tick that updates displayed ages and data whose changes are not signaled.
@@ -134,29 +134,29 @@ func (m *Model) Update(msg tea.Msg) (tea.Model, tea.Cmd) {
 		if msg.session != m.cluster.closed {
 			return m, nil // from a closed session
 		}
-		m.pacer.markChanged()
-		m.loadLatestState()
+		m.pacer.startFrameTimer()
+		m.refreshFromFeed()
 		m.dirty = m.dirty || m.search.Interest() != 0
-		return m, tea.Batch(m.cluster.waitForChange(m.pacer.nextDelay()), m.syncBackgroundReads(), m.maybePromptForToken())
+		return m, tea.Batch(m.cluster.waitForChangeCmd(m.pacer.nextDelay()), m.scheduleBackgroundReads(), m.maybePromptForToken())
 	case tickMsg:
-		m.loadLatestState()
+		m.refreshFromFeed()
 		m.dirty = true
 		return m, scheduleTick()
 	}
 	cmd := m.dispatchMsg(msg)
-	m.syncPlayback()
-	if read := m.syncBackgroundReads(); read != nil {
+	m.refreshIfPlaybackMoved()
+	if read := m.scheduleBackgroundReads(); read != nil {
 		cmd = tea.Batch(cmd, read)
 	}
-	m.updateInterest()
-	if survey := m.surveys.syncWithPage(m.history.current.page, &m.c); survey != nil {
+	m.sendInterestToFeed()
+	if survey := m.surveys.startOrStopForPage(m.history.current.page, &m.c); survey != nil {
 		cmd = tea.Batch(cmd, survey)
 	}
 	return m, cmd
 }
 
-// syncBackgroundReads starts the reads that the selected row's details and permissions and the search text need.
-func (m *Model) syncBackgroundReads() tea.Cmd {
+// scheduleBackgroundReads starts the reads that the selected row's details and permissions and the search text need.
+func (m *Model) scheduleBackgroundReads() tea.Cmd {
 	return tea.Batch(m.detailWatcher.trackSelection(m.history.current.page), m.search.Sync(m.modal.dialog, m.c.Session.Feed),
 		m.permissions.ScheduleQuery(m.pageEnv(), m.history.current.page))
 }
@@ -201,7 +201,7 @@ func (m *Model) dispatchMsg(msg tea.Msg) tea.Cmd {
 	case continuationMsg:
 		return m.handleContinuation(msg)
 	case draftWrittenMsg, editorExitedMsg, draftReadMsg:
-		e, cmd := m.editor.handleStep(msg)
+		e, cmd := m.editor.advanceEdit(msg)
 		return tea.Batch(cmd, m.applyEffect(e))
 	case sessionSwitchedMsg:
 		return m.handleSessionSwitched(msg)
@@ -209,7 +209,7 @@ func (m *Model) dispatchMsg(msg tea.Msg) tea.Cmd {
 		m.handleCommandDone(msg)
 	case selectionSettledMsg:
 		m.dirty = dirty
-		return m.detailWatcher.handleSettled(msg)
+		return m.detailWatcher.watchIfStillSelected(msg)
 	case permissionsDueMsg:
 		m.dirty = dirty
 		return m.permissions.StartQuery(msg, m.pageEnv(), m.history.current.page)
@@ -224,8 +224,8 @@ func (m *Model) dispatchMsg(msg tea.Msg) tea.Cmd {
 	return nil
 }
 
-// loadLatestState reads the feed's latest state, unless updates are paused.
-func (m *Model) loadLatestState() {
+// refreshFromFeed reads the feed's latest state, unless updates are paused.
+func (m *Model) refreshFromFeed() {
 	state := m.c.Session.Feed.Current() // also while paused, because the feed signals only after a read
 	if !m.cluster.pausedAt.IsZero() {
 		return
@@ -235,7 +235,7 @@ func (m *Model) loadLatestState() {
 	if reason != "" && reason != m.cluster.readOnlyReason() && m.notice == page.ReadOnlyWarning(reason).Message {
 		m.notice, m.dirty = "", true // the reason no longer applies
 	}
-	if v := m.history.current.page.Versions(state); v != m.versions && !m.cluster.appliesTo(m.history.current.page) {
+	if v := m.history.current.page.Versions(state); v != m.versions && !m.cluster.showsHistoricalStateOn(m.history.current.page) {
 		m.versions = v
 		m.refreshPage()
 	}
@@ -243,7 +243,7 @@ func (m *Model) loadLatestState() {
 		m.headerVersion = seen
 		m.dirty = true
 	}
-	m.updateInterest()
+	m.sendInterestToFeed()
 }
 
 // refreshPage updates the page from the displayed state.
@@ -252,21 +252,21 @@ func (m *Model) refreshPage() {
 	m.dirty = true
 }
 
-// syncPlayback updates the page if the playback position has changed.
-func (m *Model) syncPlayback() {
+// refreshIfPlaybackMoved updates the page if the playback position has changed.
+func (m *Model) refreshIfPlaybackMoved() {
 	if m.shownPlayback == m.cluster.playback {
 		return
 	}
 	m.shownPlayback = m.cluster.playback
 	if m.cluster.isLive() {
 		m.versions = [4]uint64{}
-		m.loadLatestState()
+		m.refreshFromFeed()
 	}
 	m.refreshPage()
 }
 
-// updateInterest reports to the feed which data is visible, if that has changed.
-func (m *Model) updateInterest() {
+// sendInterestToFeed reports to the feed which data is visible, if that has changed.
+func (m *Model) sendInterestToFeed() {
 	want := m.history.current.page.Interest()
 	m.detailWatcher.addInterest(m.history.current.page, &want)
 	want.Sections |= m.search.Interest()
@@ -283,7 +283,7 @@ func (m *Model) maybePromptForToken() tea.Cmd {
 		return nil
 	}
 	m.tokenPrompted = true
-	return m.applyEffect(tokenDialog(m.pageEnv(), m.c.Session.Datacenter, reason))
+	return m.applyEffect(promptForToken(m.pageEnv(), m.c.Session.Datacenter, reason))
 }
 
 // showVisit shows a page and adds it to the history.
@@ -302,7 +302,7 @@ func (m *Model) showCurrent() {
 	}
 	m.versions = v.page.Versions(m.cluster.state)
 	m.refreshPage()
-	m.updateInterest()
+	m.sendInterestToFeed()
 }
 
 // openPage opens p as a child of parent or, if parent is nil, as a top-level screen.
@@ -327,7 +327,7 @@ func (m *Model) setNotice(l ui.Level, text string) {
 // applyEffect executes the effects that a page requests.
 func (m *Model) applyEffect(e page.Effect) tea.Cmd {
 	var cmds []tea.Cmd
-	if e.Back && m.history.goBack() {
+	if e.Back && m.history.goToParent() {
 		m.showCurrent()
 	}
 	if e.Open != nil {
@@ -347,7 +347,7 @@ func (m *Model) applyEffect(e page.Effect) tea.Cmd {
 		cmds = append(cmds, executeActionsCmd(feed, e, m.editor.unsavedDraft))
 	}
 	if e.Probe != nil {
-		cmds = append(cmds, queryDNSCmd(feed, e))
+		cmds = append(cmds, probeDNSCmd(feed, e))
 	}
 	if e.SearchText != "" {
 		cmds = append(cmds, searchServersCmd(feed, e))
@@ -365,7 +365,7 @@ func (m *Model) applyEffect(e page.Effect) tea.Cmd {
 		cmds = append(cmds, readOrCreateFileCmd(*e.File, origin))
 	}
 	if e.Edit != nil {
-		cmds = append(cmds, m.editor.startEdit(e.Edit))
+		cmds = append(cmds, m.editor.writeDraftCmd(e.Edit))
 	}
 	if e.Switch != nil {
 		if connect, to := m.c.Connect, *e.Switch; connect == nil {
@@ -382,7 +382,7 @@ func (m *Model) applyEffect(e page.Effect) tea.Cmd {
 		cmds = append(cmds, m.doAction(e.Do))
 	}
 	if e.CommandLine != "" {
-		cmds = append(cmds, m.executeCommandLine(e.CommandLine))
+		cmds = append(cmds, m.executeMenuCommand(e.CommandLine))
 	}
 	if e.Run != nil {
 		e.Run()
@@ -395,7 +395,7 @@ func (m *Model) applyEffect(e page.Effect) tea.Cmd {
 // handleActionsDone shows the result of an effect's actions and continues with the next effect.
 func (m *Model) handleActionsDone(msg actionsDoneMsg) tea.Cmd {
 	m.notice = "" // removes "Working: …"
-	cleanup := m.editor.finishDraft(msg.draft, msg.err)
+	cleanup := m.editor.removeDraftIfSaved(msg.draft, msg.err)
 	if msg.err == nil && msg.unselect != nil {
 		msg.unselect()
 	}
@@ -454,7 +454,7 @@ func (m *Model) handleSessionSwitched(msg sessionSwitchedMsg) tea.Cmd {
 	m.showVisit(&pageVisit{page: p})
 	m.c.Session.Feed.SetInterest(m.interest)
 	m.setNotice(ui.Passing, "Now in "+m.cluster.displayName())
-	return tea.Batch(m.cluster.waitForChange(0), m.runInitialEffect())
+	return tea.Batch(m.cluster.waitForChangeCmd(0), m.runInitialEffect())
 }
 
 // close closes the session and stops the surveys.
@@ -483,7 +483,7 @@ func (m *Model) View() tea.View {
 		v.MouseMode = tea.MouseModeCellMotion
 	}
 	m.lastView = v
-	m.pacer.markDrawn()
+	m.pacer.recordFrameCost()
 	return v
 }
 
@@ -496,7 +496,7 @@ func (m *Model) buildScene() *scene {
 		State:           c.state,
 		Now:             m.c.Now(),
 		Historical:      c.historical,
-		ShowsHistorical: c.appliesTo(m.history.current.page),
+		ShowsHistorical: c.showsHistoricalStateOn(m.history.current.page),
 		PausedAt:        c.pausedAt,
 		Context:         m.c.Session.Context,
 		Datacenter:      m.c.Session.Datacenter,

@@ -406,14 +406,14 @@ func TestMouse(t *testing.T) {
 	click(2, 1)
 	d.assertShows("service-00000")
 	for range 50 {
-		if msg := d.mouse.filterEvent(tea.MouseWheelMsg{Button: tea.MouseWheelDown}); msg != nil {
+		if msg := d.mouse.coalesceEvents(tea.MouseWheelMsg{Button: tea.MouseWheelDown}); msg != nil {
 			_, cmd := d.Update(msg)
 			d.runCmd(cmd)
 		}
 	}
 	d.Update(wheelFlushMsg{})
 	d.assertShows("service-00150")
-	if d.mouse.filterEvent(tea.MouseMotionMsg{}) != nil {
+	if d.mouse.coalesceEvents(tea.MouseMotionMsg{}) != nil {
 		t.Error("movements of the mouse reach the model")
 	}
 	line := strings.Split(d.screenText(), "\n")[39]
@@ -512,7 +512,7 @@ func TestOnceWaitsForEverythingShown(t *testing.T) {
 			feed := tuitest.NewFeed(partial)
 			m := New(newTestConfig(t, feed, c.path))
 			take := func() {
-				m.loadLatestState()
+				m.refreshFromFeed()
 				m.history.current.page.Update(m.pageEnv())
 			}
 			take()
@@ -705,7 +705,7 @@ func TestInterestFollowsPage(t *testing.T) {
 		{from: "peerings/east", to: "peerings/east/billing", imported: "east/billing"},
 	} {
 		d := newDriver(t, tuitest.LiveState(), c.from)
-		d.runCmd(d.executeCommandLine(c.to))
+		d.runCmd(d.executeMenuCommand(c.to))
 		if got := d.feed.CurrentInterest(); got.Topology != c.topology || got.Imported != c.imported {
 			t.Errorf("from %s to %s: interest is %+v, want Topology %q and Imported %q",
 				c.from, c.to, got, c.topology, c.imported)

@@ -30,8 +30,8 @@ func (m *mouseState) addWheelEvent(button tea.MouseButton) {
 	}
 }
 
-// takePendingLines returns the number of lines to scroll now, and a command that checks for further events.
-func (m *mouseState) takePendingLines() (lines int, next tea.Cmd) {
+// takeScrollLines returns the number of lines to scroll now, and a command that checks for further events.
+func (m *mouseState) takeScrollLines() (lines int, next tea.Cmd) {
 	if m.pendingLines == 0 {
 		m.flushing = false
 		return 0, nil
@@ -40,9 +40,9 @@ func (m *mouseState) takePendingLines() (lines int, next tea.Cmd) {
 	return lines, tea.Tick(wheelBatchInterval, func(time.Time) tea.Msg { return wheelFlushMsg{} })
 }
 
-// filterEvent thins out mouse events before the event loop sees them: it drops motion events and coalesces wheel
+// coalesceEvents thins out mouse events before the event loop sees them: it drops motion events and coalesces wheel
 // events.
-func (m *mouseState) filterEvent(msg tea.Msg) tea.Msg {
+func (m *mouseState) coalesceEvents(msg tea.Msg) tea.Msg {
 	switch msg := msg.(type) {
 	case tea.MouseMotionMsg, tea.MouseReleaseMsg:
 		return nil
@@ -68,7 +68,7 @@ func (m *Model) handleMouse(msg tea.Msg) tea.Cmd {
 		}
 		return nil
 	}
-	lines, next := m.mouse.takePendingLines()
+	lines, next := m.mouse.takeScrollLines()
 	switch {
 	case lines == 0:
 	case m.modal.isOpen():

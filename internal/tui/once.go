@@ -30,7 +30,7 @@ const (
 // PrintOnce writes the start page as soon as all of its data has been loaded. It fails if the agent cannot be reached
 // before ctx is done, or if the page's object cannot be read.
 func PrintOnce(ctx context.Context, c Config, w io.Writer, output OutputFormat, width int) error {
-	m, err := loadModel(ctx, c)
+	m, err := newLoadedModel(ctx, c)
 	if err != nil {
 		return err
 	}
@@ -55,11 +55,11 @@ func PrintOnce(ctx context.Context, c Config, w io.Writer, output OutputFormat, 
 
 // collapseBlankLines collapses each run of lines that are empty or contain only the column separator rule into one
 // line.
-func collapseBlankLines(lines []string, rule string) []string {
+func collapseBlankLines(lines []string, columnSeparator string) []string {
 	kept, filler := lines[:0:0], false
 	for _, l := range lines {
 		text := strings.TrimSpace(ansi.Strip(l))
-		empty := text == "" || text == rule
+		empty := text == "" || text == columnSeparator
 		if !empty || !filler {
 			kept = append(kept, l)
 		}
@@ -71,19 +71,19 @@ func collapseBlankLines(lines []string, rule string) []string {
 // maxAttempts is the number of attempts to reach the agent.
 const maxAttempts = 3
 
-// loadModel returns a model whose start page has all of its data.
-func loadModel(ctx context.Context, c Config) (*Model, error) {
+// newLoadedModel returns a model whose start page has all of its data.
+func newLoadedModel(ctx context.Context, c Config) (*Model, error) {
 	m := New(c)
 	m.details = page.NoDetails // nothing is selected
 	feed := c.Session.Feed
 	if b, ok := m.history.current.page.(pages.Initializer); ok {
-		if err := runInitialQuery(ctx, feed, b.InitialEffect(m.pageEnv())); err != nil {
+		if err := runInitialProbeOrSearch(ctx, feed, b.InitialEffect(m.pageEnv())); err != nil {
 			m.close()
 			return nil, err
 		}
 	}
 	for {
-		m.loadLatestState()
+		m.refreshFromFeed()
 		conn := &m.cluster.state.Connection
 		switch {
 		case conn.Unauthorized != nil && strings.Contains(conn.Unauthorized.Text, "ACL not found"): // no read can succeed
@@ -92,7 +92,7 @@ func loadModel(ctx context.Context, c Config) (*Model, error) {
 		case conn.Link == source.Connected && m.history.current.page.Ready(m.cluster.state) && page.AllLoaded(m.cluster.state.Recent.Status) &&
 			!m.cluster.state.Gaps.Pending:
 			m.history.current.page.Update(m.pageEnv())
-			m.surveyOnce(ctx)
+			m.surveyContextsIfShown(ctx)
 			return m, nil
 		case conn.Link != source.Connected && conn.Problem != nil && conn.Problem.Kind == source.Denied:
 			m.close()
@@ -113,8 +113,8 @@ func loadModel(ctx context.Context, c Config) (*Model, error) {
 	}
 }
 
-// runInitialQuery executes a page's initial DNS query or search. It ignores other effects, which need an operator.
-func runInitialQuery(ctx context.Context, feed source.Feed, e page.Effect) error {
+// runInitialProbeOrSearch executes a page's initial DNS query or search. It ignores other effects, which need an operator.
+func runInitialProbeOrSearch(ctx context.Context, feed source.Feed, e page.Effect) error {
 	if e.Probe == nil && e.SearchText == "" {
 		return nil
 	}

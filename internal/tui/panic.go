@@ -29,13 +29,13 @@ func (f *PanicCollector) Report(value any, stack []byte) {
 	}
 }
 
-// reportAsError writes the panic report and returns the error for Run. If it cannot write a file, it writes the report
+// writeReportAndError writes the panic report and returns the error for Run. If it cannot write a file, it writes the report
 // to w.
-func (f recoveredPanic) reportAsError(dir, version string, w io.Writer) error {
+func (f recoveredPanic) writeReportAndError(dir, version string, fallback io.Writer) error {
 	text := fmt.Sprintf("%s %s/%s %s\n\n%v\n\n%s", version, runtime.GOOS, runtime.GOARCH, runtime.Version(), f.value, f.stack)
 	file, err := writePanicReport(dir, text)
 	if err != nil {
-		fmt.Fprintln(w, text)
+		fmt.Fprintln(fallback, text)
 		return fmt.Errorf("%w: %v; please report it with the text above and the output of `ctl debug` (%w)", ErrPanic, f.value, err)
 	}
 	return fmt.Errorf("%w: %v; please report it with %s and the output of `ctl debug`", ErrPanic, f.value, file)

@@ -22,8 +22,8 @@ type playback struct {
 // isLive reports whether the screen shows the current state.
 func (m *playback) isLive() bool { return m.historical == nil && m.pausedAt.IsZero() }
 
-// appliesTo reports whether p shows a historical state.
-func (m *playback) appliesTo(p page.Page) bool {
+// showsHistoricalStateOn reports whether p shows a historical state.
+func (m *playback) showsHistoricalStateOn(p page.Page) bool {
 	if m.historical == nil {
 		return false
 	}
@@ -31,13 +31,13 @@ func (m *playback) appliesTo(p page.Page) bool {
 	return !unrecorded
 }
 
-// applyToEnv puts the historical state, if one is shown, into the page's environment.
-func (m *playback) applyToEnv(env *page.Env, p page.Page) {
+// applyHistoricalState puts the historical state, if one is shown, into the page's environment.
+func (m *playback) applyHistoricalState(env *page.Env, p page.Page) {
 	if m.historical == nil {
 		return
 	}
 	env.AsOf = m.historical.AsOf
-	if m.appliesTo(p) {
+	if m.showsHistoricalStateOn(p) {
 		env.State, env.Now = m.historical, m.historical.AsOf
 	}
 }
@@ -108,7 +108,7 @@ func (c *clusterView) resumeLive() page.Effect {
 // promptForTime prompts for the point in time to show.
 func (c *clusterView) promptForTime() page.Effect {
 	prompt := &ui.InputDialog{Question: "Show the state at", Hint: "A time of day such as 14:03 or 14:03:12, or some time ago, such as 5m or 90s", Validate: func(s string) string {
-		if _, err := parseTime(s, c.Now()); err != nil {
+		if _, err := parseClockOrAgo(s, c.Now()); err != nil {
 			return err.Error() + "; esc cancels."
 		}
 		return ""
@@ -117,21 +117,21 @@ func (c *clusterView) promptForTime() page.Effect {
 		if !a.OK {
 			return page.Effect{}
 		}
-		return c.parseAndShowTime(a.Text)
+		return c.showStateAtTypedTime(a.Text)
 	}}
 }
 
-// parseAndShowTime shows the state at a typed point in time.
-func (c *clusterView) parseAndShowTime(text string) page.Effect {
-	at, err := parseTime(text, c.Now())
+// showStateAtTypedTime shows the state at a typed point in time.
+func (c *clusterView) showStateAtTypedTime(text string) page.Effect {
+	at, err := parseClockOrAgo(text, c.Now())
 	if err != nil {
 		return page.Effect{Message: err.Error(), Level: ui.Warning}
 	}
 	return c.showStateAt(at)
 }
 
-// parseTime parses a time of day, meaning its most recent occurrence, or a duration before now.
-func parseTime(text string, now time.Time) (time.Time, error) {
+// parseClockOrAgo parses a time of day, meaning its most recent occurrence, or a duration before now.
+func parseClockOrAgo(text string, now time.Time) (time.Time, error) {
 	text = strings.TrimSpace(text)
 	if d, err := time.ParseDuration(text); err == nil && d >= 0 {
 		return now.Add(-d), nil

@@ -20,7 +20,7 @@ func (p *filterPrompt) isOpen() bool { return p.input != nil }
 // openForGrid opens the prompt to edit g's filter.
 func (p *filterPrompt) openForGrid(g ui.Grid, saved savedFilters) {
 	p.previousFilter = g.Filter()
-	p.input = &ui.Input{Complete: func(text string) []string { return saved.completeName("", text) }}
+	p.input = &ui.Input{Complete: func(text string) []string { return saved.nameCompletions("", text) }}
 	p.input.Set(g.Filter())
 }
 
@@ -71,13 +71,13 @@ func (f savedFilters) resolve(text string) (filter string, ok bool) {
 	return filter, ok
 }
 
-// applyToGrid applies a filter to g. If there is no such saved filter, it returns a message with their
-// names.
+// applyToGrid applies a filter to g. If there is no such saved filter, it returns a message that lists the saved
+// filters.
 func (f savedFilters) applyToGrid(g ui.Grid, text string) page.Effect {
 	filter, ok := f.resolve(text)
 	if !ok {
 		available := "there are none in dashboard.json"
-		if names := f.completeName("", ""); len(names) > 0 {
+		if names := f.nameCompletions("", ""); len(names) > 0 {
 			available = "there are " + strings.Join(names, ", ")
 		}
 		return page.Effect{Message: "There is no saved filter " + ui.Sanitize(text) + ": " + available, Level: ui.Warning}
@@ -87,8 +87,8 @@ func (f savedFilters) applyToGrid(g ui.Grid, text string) page.Effect {
 	return page.Effect{}
 }
 
-// completeName returns the completions of text, each of the form prefix@name.
-func (f savedFilters) completeName(prefix, text string) []string {
+// nameCompletions returns the completions of text, each of the form prefix@name.
+func (f savedFilters) nameCompletions(prefix, text string) []string {
 	var out []string
 	for _, name := range slices.Sorted(maps.Keys(f)) {
 		if s := prefix + "@" + name; strings.HasPrefix(s, text) && s != text {

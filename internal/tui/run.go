@@ -67,7 +67,7 @@ func Run(ctx context.Context, c Config, t Terminal) error {
 		tea.WithInput(t.In),
 		tea.WithOutput(t.Out),
 		tea.WithEnvironment(t.Env),
-		tea.WithFilter(func(_ tea.Model, msg tea.Msg) tea.Msg { return m.mouse.filterEvent(msg) }),
+		tea.WithFilter(func(_ tea.Model, msg tea.Msg) tea.Msg { return m.mouse.coalesceEvents(msg) }),
 		tea.WithoutSignalHandler(),
 	)
 	// Bubble Tea restores the terminal too, but not while it is blocked in a write.
@@ -81,7 +81,7 @@ func Run(ctx context.Context, c Config, t Terminal) error {
 	default:
 	}
 	if r.recovered != nil {
-		return r.recovered.reportAsError(c.ReportDir, c.Version, os.Stderr)
+		return r.recovered.writeReportAndError(c.ReportDir, c.Version, os.Stderr)
 	}
 	return err
 }

@@ -52,12 +52,12 @@ type searchResultMsg struct {
 // offered before any text is typed.
 func (s *searchDialog) Open(env func() *page.Env, recent []*pages.Result) page.Effect {
 	s.cancelQuery()
-	*s = searchDialog{env: env, recent: recent[:min(maxRecentItems, len(recent))], found: &search.ServerResults{}, seenVersions: searchedVersions(env().State)}
+	*s = searchDialog{env: env, recent: recent[:min(maxRecentItems, len(recent))], found: &search.ServerResults{}, seenVersions: searchedSectionVersions(env().State)}
 	s.picker = ui.NewPicker(ui.Picker{
 		Heading:   "Search everywhere",
 		EmptyText: "Nothing matches.",
 		Footer:    searchDialogFooter,
-		Find:      s.resultItems,
+		Find:      s.searchAndStoreResults,
 	}, "")
 	return page.Effect{Dialog: s.picker, Then: func(a ui.DialogResult) page.Effect {
 		i := slices.IndexFunc(s.results, func(r *pages.Result) bool { return r.ID() == a.ID })
@@ -68,8 +68,8 @@ func (s *searchDialog) Open(env func() *page.Env, recent []*pages.Result) page.E
 	}}
 }
 
-// resultItems returns the results for text.
-func (s *searchDialog) resultItems(text string) []*ui.Item {
+// searchAndStoreResults returns the results for text.
+func (s *searchDialog) searchAndStoreResults(text string) []*ui.Item {
 	all, total := pages.Search(s.env(), text, s.found, maxSearchDialogResults)
 	if s.picker != nil {
 		s.picker.Status = ""
@@ -88,8 +88,8 @@ func (s *searchDialog) resultItems(text string) []*ui.Item {
 	return items
 }
 
-// searchedVersions returns the versions of the searched sections.
-func searchedVersions(s *source.State) [4]uint64 {
+// searchedSectionVersions returns the versions of the searched sections.
+func searchedSectionVersions(s *source.State) [4]uint64 {
 	return [4]uint64{s.Services.Version, s.Nodes.Version, s.Problems.Version, s.Sessions.Version}
 }
 
@@ -113,7 +113,7 @@ func (s *searchDialog) Sync(openDialog ui.Dialog, feed source.Feed) tea.Cmd {
 		s.picker = nil
 		return nil
 	}
-	if now := searchedVersions(s.env().State); now != s.seenVersions {
+	if now := searchedSectionVersions(s.env().State); now != s.seenVersions {
 		s.seenVersions = now
 		s.picker.Refresh()
 	}

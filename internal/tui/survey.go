@@ -47,8 +47,8 @@ func (c *Config) needsSurveys(p page.Page) bool {
 	return shows && c.Survey != nil
 }
 
-// syncWithPage starts the surveys when a page that shows them is opened, and stops them when it is closed.
-func (s *contextSurveyor) syncWithPage(p page.Page, c *Config) tea.Cmd {
+// startOrStopForPage starts the surveys when a page that shows them is opened, and stops them when it is closed.
+func (s *contextSurveyor) startOrStopForPage(p page.Page, c *Config) tea.Cmd {
 	switch {
 	case !c.needsSurveys(p):
 		s.stop()
@@ -123,8 +123,8 @@ func (m *Model) handleSurveyResult(msg surveyResultMsg) tea.Cmd {
 	return m.surveys.scheduleSurvey(msg.name, surveyInterval)
 }
 
-// surveyOnce waits for a survey of all contexts, if the page shows them.
-func (m *Model) surveyOnce(ctx context.Context) {
+// surveyContextsIfShown waits for a survey of all contexts, if the page shows them.
+func (m *Model) surveyContextsIfShown(ctx context.Context) {
 	if m.c.needsSurveys(m.history.current.page) {
 		m.c.Contexts = surveyAllContexts(ctx, &m.c)
 		m.refreshPage()

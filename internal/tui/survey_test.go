@@ -59,7 +59,7 @@ func TestScreensOfContexts(t *testing.T) {
 			for _, size := range sizes {
 				m := New(newConfigWithSurvey(t, c.path, func(_ context.Context, name string) *source.Overview { return fakeSurvey(name) }))
 				if c.surveyed {
-					m.surveyOnce(t.Context())
+					m.surveyContextsIfShown(t.Context())
 				}
 				fmt.Fprintf(&b, "=== %dx%d\n%s\n", size[0], size[1], strings.TrimRight(renderScreen(t, m, size[0], size[1]), "\n"))
 			}
@@ -170,7 +170,7 @@ func TestFromAFailingCheckToItsContext(t *testing.T) {
 		to = s
 		return Session{Feed: tuitest.NewFeed(tuitest.LiveState()), Context: s.Context}, nil
 	}
-	d.Model.surveyOnce(t.Context())
+	d.Model.surveyContextsIfShown(t.Context())
 	d.press("d")
 	d.assertShows("Failing checks of all", "web answers", "Serf Health Status", "disk has room")
 	d.press("j")

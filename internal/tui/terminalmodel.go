@@ -25,14 +25,14 @@ type terminalModel struct {
 
 // Init implements tea.Model.
 func (p *terminalModel) Init() (cmd tea.Cmd) {
-	defer p.recoverAndQuit(&cmd)
+	defer p.quitOnPanic(&cmd)
 	return tea.Batch(p.withRecover(p.m.Init()), tea.RequestBackgroundColor)
 }
 
 // Update implements tea.Model.
 func (p *terminalModel) Update(msg tea.Msg) (model tea.Model, cmd tea.Cmd) {
 	model = p // also after a panic
-	defer p.recoverAndQuit(&cmd)
+	defer p.quitOnPanic(&cmd)
 	switch msg := msg.(type) {
 	case copyMsg:
 		return p, tea.SetClipboard(string(msg))
@@ -50,7 +50,7 @@ func (p *terminalModel) Update(msg tea.Msg) (model tea.Model, cmd tea.Cmd) {
 
 // View implements tea.Model.
 func (p *terminalModel) View() tea.View {
-	defer p.recoverAndQuit(nil)
+	defer p.quitOnPanic(nil)
 	return p.m.View()
 }
 
@@ -76,8 +76,8 @@ func (p *terminalModel) withRecover(cmd tea.Cmd) tea.Cmd {
 	}
 }
 
-// recoverAndQuit recovers and reports a panic in the model and quits the dashboard.
-func (p *terminalModel) recoverAndQuit(cmd *tea.Cmd) {
+// quitOnPanic recovers and reports a panic in the model and quits the dashboard.
+func (p *terminalModel) quitOnPanic(cmd *tea.Cmd) {
 	if r := recover(); r != nil {
 		p.panics.Report(r, debug.Stack())
 		if cmd != nil {

@@ -104,18 +104,18 @@ func (h *handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	case !ok:
 		http.Error(w, "Invalid URL path: paths of the HTTP API start with /v1/, those of the web UI with "+h.Path, http.StatusNotFound)
 	case h.Dir != "":
-		h.serveDir(w, r, strings.TrimPrefix(r.URL.Path, h.Path))
+		h.serveCustomUI(w, r, strings.TrimPrefix(r.URL.Path, h.Path))
 	case strings.HasPrefix(relPath, "assets/"):
 		header.Set("Content-Security-Policy", policy)
 		serveAsset(w, r, relPath)
 	default:
 		header.Set("Content-Security-Policy", policy)
-		h.servePage(w, r, relPath)
+		h.serveIndexPage(w, r, relPath)
 	}
 }
 
-// servePage serves the page, which is the same for all screens except for its base URL.
-func (h *handler) servePage(w http.ResponseWriter, r *http.Request, relPath string) {
+// serveIndexPage serves the page, which is the same for all screens except for its base URL.
+func (h *handler) serveIndexPage(w http.ResponseWriter, r *http.Request, relPath string) {
 	base := cmp.Or(strings.Repeat("../", strings.Count(relPath, "/")), "./")
 	content := strings.ReplaceAll(h.page, "{{BASE}}", base)
 	sum := sha256.Sum256([]byte(content))
@@ -180,8 +180,8 @@ func writeContent(w http.ResponseWriter, r *http.Request, contentType string, co
 	}
 }
 
-// serveDir serves a custom UI. Paths that match no file are its client-side routes and get index.html.
-func (h *handler) serveDir(w http.ResponseWriter, r *http.Request, name string) {
+// serveCustomUI serves a custom UI. Paths that match no file are its client-side routes and get index.html.
+func (h *handler) serveCustomUI(w http.ResponseWriter, r *http.Request, name string) {
 	dir, err := os.OpenRoot(h.Dir)
 	if err != nil {
 		http.Error(w, "ui_config.dir: "+err.Error(), http.StatusInternalServerError)

@@ -102,7 +102,7 @@ func (c *Client) CheckPermissions(ctx context.Context, perms []source.Permission
 	if err != nil {
 		return nil, err
 	}
-	text, err := c.sendWrite(ctx, http.MethodPost, "/v1/internal/acl/authorize", nil, body)
+	text, err := c.requestText(ctx, http.MethodPost, "/v1/internal/acl/authorize", nil, body)
 	if err != nil {
 		return nil, err
 	}

@@ -33,15 +33,15 @@ func ExecuteAction(ctx context.Context, c *Client, agent source.Agent, nodeClien
 	case source.DeregisterNode:
 		return deregisterFromCatalog(ctx, c, map[string]string{"Node": a.Node}, "node "+a.Node+" is deregistered")
 	case source.PutKey:
-		q := casQuery(a.Unconditional, a.Index)
+		q := casParams(a.Unconditional, a.Index)
 		if a.Flags != 0 {
 			q.Set("flags", strconv.FormatUint(a.Flags, 10))
 		}
-		return c.changeKey(ctx, http.MethodPut, a.Key, q, a.Value, "key "+a.Key+" is written")
+		return c.putOrDeleteKey(ctx, http.MethodPut, a.Key, q, a.Value, "key "+a.Key+" is written")
 	case source.DeleteKey:
-		return c.changeKey(ctx, http.MethodDelete, a.Key, casQuery(a.Unconditional, a.Index), nil, "key "+a.Key+" is deleted")
+		return c.putOrDeleteKey(ctx, http.MethodDelete, a.Key, casParams(a.Unconditional, a.Index), nil, "key "+a.Key+" is deleted")
 	case source.DeleteTree:
-		return c.deleteTree(ctx, a)
+		return c.deleteTreeIfCountMatches(ctx, a)
 	case source.WriteKeys:
 		return c.writeKeys(ctx, a)
 	case source.ForceLeave:
@@ -61,10 +61,10 @@ func ExecuteAction(ctx context.Context, c *Client, agent source.Agent, nodeClien
 		if a.ID != "" {
 			q.Set("id", a.ID)
 		}
-		_, err := c.sendWrite(ctx, http.MethodPost, "/v1/operator/raft/transfer-leader", q, nil)
+		_, err := c.requestText(ctx, http.MethodPost, "/v1/operator/raft/transfer-leader", q, nil)
 		return "leadership is transferred to " + cmp.Or(a.Name, a.ID, "another server"), err
 	case source.RemovePeer:
-		_, err := c.sendWrite(ctx, http.MethodDelete, "/v1/operator/raft/peer", url.Values{"id": {a.ID}}, nil)
+		_, err := c.requestText(ctx, http.MethodDelete, "/v1/operator/raft/peer", url.Values{"id": {a.ID}}, nil)
 		return "server " + cmp.Or(a.Name, a.ID) + " is removed from Raft", err
 	case source.DestroySession:
 		return sendPut(ctx, c, "/v1/session/destroy/"+url.PathEscape(a.ID), nil, "session "+a.ID+" has ended")
@@ -85,15 +85,15 @@ func describeMaintenance(enabled bool, reason string) string {
 	return "in maintenance"
 }
 
-func casQuery(unconditional bool, index uint64) url.Values {
+func casParams(unconditional bool, modifyIndex uint64) url.Values {
 	if unconditional {
 		return url.Values{}
 	}
-	return url.Values{"cas": {strconv.FormatUint(index, 10)}}
+	return url.Values{"cas": {strconv.FormatUint(modifyIndex, 10)}}
 }
 
 func sendPut(ctx context.Context, c *Client, path string, q url.Values, successText string) (string, error) {
-	_, err := c.sendWrite(ctx, http.MethodPut, path, q, nil)
+	_, err := c.requestText(ctx, http.MethodPut, path, q, nil)
 	return successText, err
 }
 
@@ -105,16 +105,16 @@ func deregisterFromCatalog(ctx context.Context, c *Client, fields map[string]str
 	if err != nil {
 		return "", err
 	}
-	_, err = c.sendWrite(ctx, http.MethodPut, "/v1/catalog/deregister", nil, body)
+	_, err = c.requestText(ctx, http.MethodPut, "/v1/catalog/deregister", nil, body)
 	return successText, err
 }
 
 // KeyPath returns the path of a key.
 func KeyPath(key string) string { return client.EscapePath("/v1/kv/" + key) }
 
-// changeKey writes or deletes a key. A response of false means that the check-and-set failed.
-func (c *Client) changeKey(ctx context.Context, method, key string, q url.Values, value []byte, successText string) (string, error) {
-	text, err := c.sendWrite(ctx, method, KeyPath(key), q, value)
+// putOrDeleteKey writes or deletes a key. A response of false means that the check-and-set failed.
+func (c *Client) putOrDeleteKey(ctx context.Context, method, key string, q url.Values, value []byte, successText string) (string, error) {
+	text, err := c.requestText(ctx, method, KeyPath(key), q, value)
 	if err != nil {
 		return "", err
 	}

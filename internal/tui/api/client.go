@@ -42,11 +42,11 @@ type Client struct {
 }
 
 // NewClient returns a client for an endpoint.
-func NewClient(ep Endpoint, dc, tokenSource string, now func() time.Time) *Client {
-	if ep.HTTP == nil {
-		ep.HTTP = http.DefaultClient
+func NewClient(endpoint Endpoint, dc, tokenSource string, now func() time.Time) *Client {
+	if endpoint.HTTP == nil {
+		endpoint.HTTP = http.DefaultClient
 	}
-	return &Client{Endpoint: ep, dc: dc, tokenSource: tokenSource, Now: now}
+	return &Client{Endpoint: endpoint, dc: dc, tokenSource: tokenSource, Now: now}
 }
 
 // Datacenter returns the datacenter that requests are sent to; "" means the agent's datacenter.
@@ -67,7 +67,7 @@ const StreamPath = "/v1/ctl/stream"
 // is not 2xx or there is no response, the error is a *Problem; the headers are returned in any
 // case.
 func (c *Client) Request(ctx context.Context, method, path string, query url.Values, body []byte) (*http.Response, error) {
-	return client.NewHTTP(c.send, client.ErrorFormat{Status: c.errorFromResponse}).Open(ctx, method, path, query, body)
+	return client.NewHTTP(c.send, client.ErrorFormat{Status: c.problemFromResponse}).Open(ctx, method, path, query, body)
 }
 
 // HealthClient returns a client for package clusterhealth.
@@ -82,7 +82,7 @@ func (c *Client) send(ctx context.Context, method, path string, query url.Values
 		ctx = httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{WroteHeaders: func() { sent.Store(true) }})
 	}
 	endpoint := client.Endpoint{URL: c.Endpoint.URL, HTTP: c.Endpoint.HTTP}
-	if ip := net.ParseIP(hostFromURL(c.Endpoint.URL)); ip != nil && ip.IsLoopback() {
+	if ip := net.ParseIP(hostOrLoopback(c.Endpoint.URL)); ip != nil && ip.IsLoopback() {
 		endpoint.Header = http.Header{"Accept-Encoding": {"identity"}} // compression costs more than it saves
 	}
 	o := client.Options{Datacenter: c.dc, Query: query}
@@ -91,18 +91,18 @@ func (c *Client) send(ctx context.Context, method, path string, query url.Values
 		return nil, &source.Problem{Kind: source.Rejected, Text: err.Error(), At: c.Now()}
 	}
 	if err != nil {
-		return nil, c.transportError(err, sent.Load())
+		return nil, c.problemFromTransportError(err, sent.Load())
 	}
 	return resp, nil
 }
 
-func (c *Client) transportError(err error, sent bool) *source.Problem {
+func (c *Client) problemFromTransportError(err error, requestSent bool) *source.Problem {
 	p := &source.Problem{Kind: source.Unreachable, At: c.Now(), Hint: "is the agent running? `ctl doctor` finds the reason"}
 	if ue, ok := errors.AsType[*url.Error](err); ok {
 		err = ue.Err // without the method and URL, which are known
 	}
 	p.Text = fmt.Sprintf("the agent at %s does not answer: %v", c.Endpoint.Name, err)
-	if sent {
+	if requestSent {
 		p.Kind = source.Unknown
 		p.Text = "the request was sent, but there was no response: " + err.Error()
 		p.Hint = "check whether it was applied before repeating it"
@@ -112,7 +112,7 @@ func (c *Client) transportError(err error, sent bool) *source.Problem {
 
 var missingPermissionPattern = lazyregexp.New(`lacks permission '([^']+)'(?: on ("[^"]*"|\S+))?`)
 
-func (c *Client) errorFromResponse(status int, header http.Header, text string) error {
+func (c *Client) problemFromResponse(status int, header http.Header, text string) error {
 	p := &source.Problem{Kind: source.Rejected, Text: text, HTTP: status, At: c.Now()}
 	if text == "" {
 		p.Text = fmt.Sprintf("%d %s", status, http.StatusText(status))
@@ -172,7 +172,7 @@ func (c *Client) GetBlocking(ctx context.Context, path string, query url.Values,
 	m.Date, _ = http.ParseTime(resp.Header.Get("Date"))
 	body, err := io.ReadAll(resp.Body)
 	if err != nil {
-		return m, c.transportError(err, false)
+		return m, c.problemFromTransportError(err, false)
 	}
 	if err := json.Unmarshal(body, into); err != nil {
 		return m, &source.Problem{Kind: source.Other, Text: fmt.Sprintf("GET %s: unexpected response: %v", path, err), At: c.Now()}
@@ -193,8 +193,8 @@ func responseIndex(resp *http.Response) uint64 {
 // maxWriteResponse limits how much of the response to a write is read.
 const maxWriteResponse = 64 << 10
 
-// sendWrite sends a write request and returns the response body.
-func (c *Client) sendWrite(ctx context.Context, method, path string, query url.Values, body []byte) (string, error) {
+// requestText sends a non-GET request and returns the response body as trimmed text.
+func (c *Client) requestText(ctx context.Context, method, path string, query url.Values, body []byte) (string, error) {
 	resp, err := c.Request(ctx, method, path, query, body)
 	if err != nil {
 		return "", err
@@ -202,7 +202,7 @@ func (c *Client) sendWrite(ctx context.Context, method, path string, query url.V
 	defer resp.Body.Close()
 	text, err := io.ReadAll(io.LimitReader(resp.Body, maxWriteResponse))
 	if err != nil {
-		return "", c.transportError(err, true)
+		return "", c.problemFromTransportError(err, true)
 	}
 	return strings.TrimSpace(string(text)), nil
 }

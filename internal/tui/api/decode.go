@@ -60,11 +60,11 @@ func DecodeInstance(row []byte) *source.Instance {
 	return convertOrNil(unmarshalOrNil[Instance](row), (*Instance).ToRow)
 }
 
-func convertOrNil[J, R any](j *J, row func(*J) *R) *R {
-	if j == nil {
+func convertOrNil[J, R any](value *J, convert func(*J) *R) *R {
+	if value == nil {
 		return nil
 	}
-	return row(j)
+	return convert(value)
 }
 
 // ServiceSummary is a row of the services topic.

@@ -47,11 +47,11 @@ func QueryDNS(ctx context.Context, q source.DNSQuestion, st *source.State, now f
 	return a, nil
 }
 
-func exchangeDNS(ctx context.Context, q source.DNSQuestion, t uint16, st *source.State, now func() time.Time) (source.DNSResponse, error) {
+func exchangeDNS(ctx context.Context, q source.DNSQuestion, recordType uint16, st *source.State, now func() time.Time) (source.DNSResponse, error) {
 	ctx, cancel := context.WithTimeout(ctx, dnsTimeout)
 	defer cancel()
-	q.Type = dns.TypeToString[t]
-	m := new(dns.Msg).SetQuestion(dns.Fqdn(q.Name), t)
+	q.Type = dns.TypeToString[recordType]
+	m := new(dns.Msg).SetQuestion(dns.Fqdn(q.Name), recordType)
 	m.SetEdns0(4096, false)
 	a := source.DNSResponse{Question: q, Server: q.Server}
 	start := now()

@@ -53,7 +53,7 @@ func (c *Client) listKeyNames(ctx context.Context, r source.KeyRange) ([]source.
 func (c *Client) writeKeys(ctx context.Context, a source.WriteKeys) (string, error) {
 	for i, s := range a.Steps {
 		if err := c.applyKeyStep(ctx, s); err != nil {
-			return "", progressError(err, i, len(a.Steps))
+			return "", withCompletedSteps(err, i, len(a.Steps))
 		}
 	}
 	return a.SuccessText, nil
@@ -61,25 +61,25 @@ func (c *Client) writeKeys(ctx context.Context, a source.WriteKeys) (string, err
 
 func (c *Client) applyKeyStep(ctx context.Context, s source.KeyStep) error {
 	if s.To != "" {
-		q := casQuery(false, s.Index)
+		q := casParams(false, s.Index)
 		if s.Flags != 0 {
 			q.Set("flags", strconv.FormatUint(s.Flags, 10))
 		}
-		if _, err := c.changeKey(ctx, http.MethodPut, s.To, q, s.Value, ""); err != nil {
+		if _, err := c.putOrDeleteKey(ctx, http.MethodPut, s.To, q, s.Value, ""); err != nil {
 			return err
 		}
 	}
 	if s.Delete == "" {
 		return nil
 	}
-	_, err := c.changeKey(ctx, http.MethodDelete, s.Delete, casQuery(false, s.DeleteIndex), nil, "")
+	_, err := c.putOrDeleteKey(ctx, http.MethodDelete, s.Delete, casParams(false, s.DeleteIndex), nil, "")
 	return err
 }
 
-// progressError adds the number of completed steps to an error.
-func progressError(err error, done, total int) error {
+// withCompletedSteps adds the number of completed steps to an error.
+func withCompletedSteps(err error, done, total int) error {
 	suffix := fmt.Sprintf(" (%d of %d keys were completed; repeat the action to continue)", done, total)
-	switch e := err.(type) { //nolint:errorlint // these are changeKey's own, not wrapped
+	switch e := err.(type) { //nolint:errorlint // these are putOrDeleteKey's own, not wrapped
 	case *source.Conflict:
 		p := *e.Problem
 		p.Text += suffix
@@ -92,13 +92,13 @@ func progressError(err error, done, total int) error {
 	return fmt.Errorf("%w%s", err, suffix)
 }
 
-// deleteTree deletes all keys with a prefix, provided their count still matches the one the operator confirmed.
-func (c *Client) deleteTree(ctx context.Context, a source.DeleteTree) (string, error) {
+// deleteTreeIfCountMatches deletes all keys with a prefix, provided their count still matches the one the operator confirmed.
+func (c *Client) deleteTreeIfCountMatches(ctx context.Context, a source.DeleteTree) (string, error) {
 	if a.Prefix == "" {
 		return "", &source.Problem{Kind: source.Rejected, Text: "an empty prefix selects all keys", Hint: "to delete all keys, use `ctl kv delete -recurse`", At: c.Now()}
 	}
 	if a.Count == 0 {
-		return c.changeKey(ctx, http.MethodDelete, a.Prefix, url.Values{"recurse": {""}}, nil, "every key below "+a.Prefix+" is deleted")
+		return c.putOrDeleteKey(ctx, http.MethodDelete, a.Prefix, url.Values{"recurse": {""}}, nil, "every key below "+a.Prefix+" is deleted")
 	}
 	current, err := c.listKeyNames(ctx, source.KeyRange{Key: a.Prefix})
 	if err != nil {
@@ -108,7 +108,7 @@ func (c *Client) deleteTree(ctx context.Context, a source.DeleteTree) (string, e
 		return "", &source.Problem{Kind: source.Conflicted, Text: fmt.Sprintf("the number of keys has changed from %s below %s to %s; nothing was deleted", formatKeyCount(a.Count), a.Prefix, formatKeyCount(len(current))),
 			Hint: "repeat the action to confirm the new number", At: c.Now()}
 	}
-	return c.changeKey(ctx, http.MethodDelete, a.Prefix, url.Values{"recurse": {""}}, nil, fmt.Sprintf("%s below %s deleted", formatKeyCount(a.Count), a.Prefix))
+	return c.putOrDeleteKey(ctx, http.MethodDelete, a.Prefix, url.Values{"recurse": {""}}, nil, fmt.Sprintf("%s below %s deleted", formatKeyCount(a.Count), a.Prefix))
 }
 
 func formatKeyCount(n int) string {

@@ -20,39 +20,39 @@ type NodeClientFunc func(node string) (*Client, error)
 // agent can do this. The agent that c is connected to forwards the request if the node allows remote operations;
 // otherwise the request is sent directly, using nodeClient. If no agent runs on the node, maintenance is disabled in
 // the catalog, as by ctl drain -undo, and note says so, for appending to the result.
-func (c *Client) setMaintenance(ctx context.Context, agent source.Agent, nodeClient NodeClientFunc, node, service string, enable bool, reason string) (note string, err error) {
+func (c *Client) setMaintenance(ctx context.Context, agent source.Agent, nodeClient NodeClientFunc, node, serviceID string, enable bool, reason string) (note string, err error) {
 	q := url.Values{"enable": {strconv.FormatBool(enable)}}
 	if enable && reason != "" {
 		q.Set("reason", reason)
 	}
 	path := "/v1/agent/maintenance"
-	if service != "" {
-		path = "/v1/agent/service/maintenance/" + url.PathEscape(service)
+	if serviceID != "" {
+		path = "/v1/agent/service/maintenance/" + url.PathEscape(serviceID)
 	}
 	if agent.Node == "" || agent.Node == node {
-		_, err := c.sendWrite(ctx, http.MethodPut, path, q, nil)
+		_, err := c.requestText(ctx, http.MethodPut, path, q, nil)
 		return "", err
 	}
 	if !enable && (c.dc == "" || c.dc == agent.Datacenter) {
-		stopped, err := c.isAgentStopped(ctx, node)
+		stopped, err := c.nodeHasNoAgent(ctx, node)
 		if err != nil {
 			return "", err
 		}
 		if stopped {
-			return c.removeMaintenanceCheck(ctx, node, service)
+			return c.removeMaintenanceCheck(ctx, node, serviceID)
 		}
 	}
 	forwarded := maps.Clone(q)
-	if service != "" {
-		forwarded.Set("service", service)
+	if serviceID != "" {
+		forwarded.Set("service", serviceID)
 	}
-	_, err = c.sendWrite(ctx, http.MethodPut, "/v1/ctl/node/"+url.PathEscape(node)+"/maintenance", forwarded, nil)
+	_, err = c.requestText(ctx, http.MethodPut, "/v1/ctl/node/"+url.PathEscape(node)+"/maintenance", forwarded, nil)
 	if p := source.AsProblem(err, c.Now()); p == nil || p.HTTP != http.StatusForbidden && p.HTTP != http.StatusNotFound && p.HTTP != http.StatusMethodNotAllowed {
 		return "", err
 	}
 	direct, unreachable := nodeClient(node)
 	if unreachable == nil {
-		unreachable = direct.verifyAgentNode(ctx, node, agent.Datacenter)
+		unreachable = direct.verifyAgentIdentity(ctx, node, agent.Datacenter)
 	}
 	if unreachable != nil {
 		return "", &source.Problem{
@@ -61,12 +61,12 @@ func (c *Client) setMaintenance(ctx context.Context, agent source.Agent, nodeCli
 			Hint: "run `ctl maint` on that node",
 		}
 	}
-	_, err = direct.sendWrite(ctx, http.MethodPut, path, q, nil)
+	_, err = direct.requestText(ctx, http.MethodPut, path, q, nil)
 	return "", err
 }
 
-// isAgentStopped reports whether no agent runs on a node in this datacenter.
-func (c *Client) isAgentStopped(ctx context.Context, node string) (bool, error) {
+// nodeHasNoAgent reports whether no agent runs on a node in this datacenter.
+func (c *Client) nodeHasNoAgent(ctx context.Context, node string) (bool, error) {
 	var all []*Member
 	if _, err := c.Get(ctx, "/v1/agent/members", nil, &all); err != nil {
 		return false, err
@@ -81,17 +81,17 @@ func (c *Client) isAgentStopped(ctx context.Context, node string) (bool, error) 
 
 // removeMaintenanceCheck removes a node's or service's maintenance check from the catalog. An agent that restarts drops
 // what was removed there.
-func (c *Client) removeMaintenanceCheck(ctx context.Context, node, service string) (note string, err error) {
+func (c *Client) removeMaintenanceCheck(ctx context.Context, node, serviceID string) (note string, err error) {
 	check := api.NodeMaintenanceCheckID
-	if service != "" {
-		check = api.ServiceMaintenanceCheckPrefix + service
+	if serviceID != "" {
+		check = api.ServiceMaintenanceCheckPrefix + serviceID
 	}
 	_, err = deregisterFromCatalog(ctx, c, map[string]string{"Node": node, "CheckID": check}, "")
 	return "; no agent runs on the node, so the check was removed from the catalog", err
 }
 
-// verifyAgentNode returns an error if the agent is not the given node's: several agents may share an address.
-func (c *Client) verifyAgentNode(ctx context.Context, node, datacenter string) error {
+// verifyAgentIdentity returns an error if the agent is not the given node's: several agents may share an address.
+func (c *Client) verifyAgentIdentity(ctx context.Context, node, datacenter string) error {
 	var self AgentSelf
 	if _, err := c.Get(ctx, "/v1/agent/self", nil, &self); err != nil {
 		return err

@@ -253,7 +253,7 @@ func (j *AgentSelf) dnsAddress(ep Endpoint) string {
 			continue
 		}
 		if ip := net.ParseIP(host); ip == nil || ip.IsUnspecified() {
-			host = hostFromURL(ep.URL)
+			host = hostOrLoopback(ep.URL)
 		}
 		return net.JoinHostPort(host, port)
 	}
@@ -261,11 +261,11 @@ func (j *AgentSelf) dnsAddress(ep Endpoint) string {
 	if err != nil || port <= 0 {
 		return ""
 	}
-	return net.JoinHostPort(hostFromURL(ep.URL), strconv.Itoa(port))
+	return net.JoinHostPort(hostOrLoopback(ep.URL), strconv.Itoa(port))
 }
 
-// hostFromURL returns the host of a URL, or a loopback address if there is none.
-func hostFromURL(url string) string {
+// hostOrLoopback returns the host of a URL, or a loopback address if there is none.
+func hostOrLoopback(url string) string {
 	_, rest, _ := strings.Cut(url, "://")
 	rest, _, _ = strings.Cut(rest, "/")
 	host, _, err := net.SplitHostPort(rest)

@@ -42,7 +42,7 @@ func (c *Client) releaseLock(ctx context.Context, a source.ReleaseLock) (string,
 	if err != nil {
 		return "", err
 	}
-	if _, err = c.sendWrite(ctx, http.MethodPut, "/v1/txn", nil, body); err != nil {
+	if _, err = c.requestText(ctx, http.MethodPut, "/v1/txn", nil, body); err != nil {
 		p := source.AsProblem(err, c.Now())
 		if p.HTTP == http.StatusConflict {
 			p.Kind, p.Text, p.Hint = source.Conflicted, "key "+a.Key+" has changed at the same time", "try again"

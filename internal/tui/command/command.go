@@ -63,7 +63,7 @@ func New(c Command, argv []string) (Command, error) {
 		case t.IsLiteral():
 		case i == 0:
 			return c, fmt.Errorf("run: %q: the name of the program cannot contain fields", w)
-		case i > 1 && isShell(argv[0]) && isScriptFlag(argv[i-1]):
+		case i > 1 && isShell(argv[0]) && isInlineScriptFlag(argv[i-1]):
 			return c, fmt.Errorf("run: %q: fields are not allowed in scripts, because names from the cluster would be executed; use variables such as \"$CTL_SELECTED_NODE\", or \"$1\" with the field as the next argument", w)
 		}
 		c.args = append(c.args, t)
@@ -80,18 +80,18 @@ func isShell(name string) bool {
 	return slices.Contains([]string{"sh", "bash", "dash", "zsh", "ksh", "ash", "fish", "cmd", "powershell", "pwsh"}, name)
 }
 
-// isScriptFlag reports whether the argument after flag is a script.
-func isScriptFlag(flag string) bool {
+// isInlineScriptFlag reports whether the argument after flag is a script.
+func isInlineScriptFlag(flag string) bool {
 	o := strings.ToLower(flag)
 	return strings.HasPrefix(o, "-") && !strings.HasPrefix(o, "--") && strings.Contains(o, "c") || o == "/c" || o == "/k" || o == "--command"
 }
 
 // expandArgs returns the executable and its arguments for an object.
-func (c *Command) expandArgs(o object.Object, values func(string) (string, bool)) ([]string, error) {
+func (c *Command) expandArgs(o object.Object, commonFields func(string) (string, bool)) ([]string, error) {
 	var out []string
 	options := true // arguments that begin with a dash are flags until "--"
 	for _, t := range c.args {
-		w := t.Expand(o, values)
+		w := t.Expand(o, commonFields)
 		if options && t.StartsWithField() && strings.HasPrefix(w, "-") {
 			return nil, fmt.Errorf("%s begins with a dash, so the program would treat it as an option: write \"--\" before %s if the program supports it", strconv.Quote(w), t)
 		}

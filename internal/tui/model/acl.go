@@ -60,7 +60,7 @@ func (s *aclLoader) Readers(a *poll.Agent, in source.Interest) map[string]func(c
 					return cmp.Or(strings.Compare(a.Title(), b.Title()), strings.Compare(a.ID, b.ID))
 				})
 				s.lists[i], s.denied, s.disabled = rows, nil, false
-				s.updateStatus(stale)
+				s.reportIfComplete(stale)
 			})
 		}
 	}
@@ -103,7 +103,7 @@ func (s *aclLoader) setSelfToken(p *source.Problem, token *source.ACLObject) {
 		s.handleListError(p)
 		return
 	}
-	s.updateStatus(false)
+	s.reportIfComplete(false)
 }
 
 // handleListError records a failed list request. It is called again for every retry that fails.
@@ -121,12 +121,12 @@ func (s *aclLoader) handleListError(p *source.Problem) {
 		s.status.Fail(p)
 	case s.denied == nil || s.selfToken == nil: // without a token to show, the page shows the error on every visit
 		s.disabled, s.denied = false, p
-		s.updateStatus(false)
+		s.reportIfComplete(false)
 	}
 }
 
-// updateStatus marks the section ready once everything the token is allowed to read has been read.
-func (s *aclLoader) updateStatus(stale bool) {
+// reportIfComplete marks the section ready once everything the token is allowed to read has been read.
+func (s *aclLoader) reportIfComplete(stale bool) {
 	complete := !slices.ContainsFunc(s.lists[:], func(l []*source.ACLObject) bool { return l == nil })
 	switch {
 	case !s.selfTokenRead: // wait for the next response

@@ -37,8 +37,8 @@ func (m *Model) FinishAction(a source.Action, text string, err error) {
 	m.AddEvent(source.EventSource, source.Warn, "could not "+a.Describe(), source.AsProblem(err, m.now()).Text)
 }
 
-// claimEffect reports whether e is the effect of the operator's action. Only the first matching event is.
-func (o *pendingAction) claimEffect(e *source.Event) bool {
+// claimResultingEvent reports whether e is the effect of the operator's action. Only the first matching event is.
+func (o *pendingAction) claimResultingEvent(e *source.Event) bool {
 	if o == nil || o.heldEvent != nil || e.At.After(o.deadline) || !o.isEffect(e) {
 		return false
 	}

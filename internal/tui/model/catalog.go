@@ -13,12 +13,12 @@ import (
 
 // catalogReaders returns the reader of services, nodes and problems for agents without a change stream. One reader
 // serves all visible sections, because they use the same responses.
-func (m *Model) catalogReaders(a *poll.Agent, in source.Interest) []reader {
+func (m *Model) catalogReaders(a *poll.Agent, in source.Interest) []readLoop {
 	in.Sections &= source.SectionServices | source.SectionNodes | source.SectionProblems
 	if in.Sections == 0 || a.Streaming {
 		return nil
 	}
-	return []reader{{fmt.Sprintf("catalog/%d", in.Sections), func(ctx context.Context) { m.watchCatalog(ctx, a, in.Sections) }}}
+	return []readLoop{{fmt.Sprintf("catalog/%d", in.Sections), func(ctx context.Context) { m.watchCatalog(ctx, a, in.Sections) }}}
 }
 
 // catalogResponses holds the responses from which the service and node lists are computed if the agent provides no
@@ -37,10 +37,10 @@ const allChecksInterval = 5 * time.Second
 // watchCatalog watches the services, nodes and failing checks with blocking queries.
 func (m *Model) watchCatalog(ctx context.Context, a *poll.Agent, sections source.Section) {
 	responses := &catalogResponses{sections: sections}
-	fail := errorReporter(responses.affectedSections(m)...)
+	fail := failSectionsFunc(responses.affectedSections(m)...)
 	note := func(i int, stale bool) {
 		responses.received[i], responses.stale = true, stale
-		responses.publishRows(m)
+		responses.updateModelRows(m)
 	}
 	states := func(i int, state string, minInterval time.Duration, into *[]*tuiapi.Check) {
 		a.Spawn(func() {
@@ -87,8 +87,8 @@ func (c *catalogResponses) affectedSections(m *Model) []*sectionBase {
 	return out
 }
 
-// publishRows recomputes the rows and stores them in the model.
-func (c *catalogResponses) publishRows(m *Model) {
+// updateModelRows recomputes the rows and stores them in the model.
+func (c *catalogResponses) updateModelRows(m *Model) {
 	if c.hasSection(source.SectionProblems) && c.received[3] && c.received[4] {
 		m.problems.set(c.FailingCheckRows(), c.stale)
 	}

@@ -29,8 +29,8 @@ const maxIgnoredClockSkew = 500 * time.Millisecond
 
 // newClusterHistory returns the history up to until, after which the dashboard watched the cluster itself. received is
 // the local time of the server's response.
-func newClusterHistory(resp *tuiapi.ChangesResponse, received, until time.Time) *clusterHistory {
-	skew := resp.Now.Sub(received)
+func newClusterHistory(resp *tuiapi.ChangesResponse, receivedAt, until time.Time) *clusterHistory {
+	skew := resp.Now.Sub(receivedAt)
 	if resp.Now.IsZero() || skew.Abs() < maxIgnoredClockSkew {
 		skew = 0
 	}
@@ -114,8 +114,8 @@ func (h *clusterHistory) MemberStateSince(name string) (since time.Time, exact b
 }
 
 // lastChangeTime returns the time of node's last change of the given kind before change i.
-func (h *clusterHistory) lastChangeTime(i int, kind, node string) (at time.Time, exact bool) {
-	for _, c := range slices.Backward(h.changes[:i]) {
+func (h *clusterHistory) lastChangeTime(beforeChange int, kind, node string) (at time.Time, exact bool) {
+	for _, c := range slices.Backward(h.changes[:beforeChange]) {
 		if c.Kind == kind && c.Node == node && c.After != "" {
 			return c.Time, true
 		}
@@ -139,12 +139,12 @@ func (h *clusterHistory) EventsSince(since time.Time, limit int) []source.Event 
 const minLeaderlessDuration = time.Second
 
 // eventForChange returns the event for change i. Its Text is empty if the change is not worth showing.
-func (h *clusterHistory) eventForChange(i int) source.Event {
-	c := &h.changes[i]
+func (h *clusterHistory) eventForChange(changeIndex int) source.Event {
+	c := &h.changes[changeIndex]
 	e := source.Event{At: c.Time, Kind: source.EventRaft, Severity: source.Info, Object: c.Node}
 	switch c.Kind {
 	case tuiapi.HealthChange:
-		if h.isInitialStatusChange(i) {
+		if h.involvesInitialCheckStatus(changeIndex) {
 			return e
 		}
 		recovered := c.After == "" || c.After == api.Passing
@@ -152,7 +152,7 @@ func (h *clusterHistory) eventForChange(i int) source.Event {
 		if recovered {
 			status = c.Before
 		}
-		return h.checkBeforeChange(i, nil, status).ChangeEvent(c.Time, recovered)
+		return h.checkBeforeChange(changeIndex, nil, status).ChangeEvent(c.Time, recovered)
 	case tuiapi.MemberChange:
 		return source.MemberChangeEvent(c.Time, c.Node, c.Before, c.After)
 	case tuiapi.ServiceChange:
@@ -166,7 +166,7 @@ func (h *clusterHistory) eventForChange(i int) source.Event {
 		switch {
 		case c.After != "":
 			e.Severity, e.Text = source.Warn, c.Node+" leads"
-		case !slices.ContainsFunc(h.changes[i+1:], func(next tuiapi.Change) bool {
+		case !slices.ContainsFunc(h.changes[changeIndex+1:], func(next tuiapi.Change) bool {
 			return next.Kind == tuiapi.LeaderChange && next.After != "" && next.Time.Sub(c.Time) < minLeaderlessDuration
 		}):
 			e.Severity, e.Text = source.Bad, "there is none; it was "+c.Node
@@ -184,9 +184,9 @@ func (h *clusterHistory) eventForChange(i int) source.Event {
 	return e
 }
 
-// isInitialStatusChange reports whether change i enters or leaves the status that a new check has before its first run.
-func (h *clusterHistory) isInitialStatusChange(i int) bool {
-	c, was := &h.changes[i], h.priorHistories[i]
+// involvesInitialCheckStatus reports whether change i enters or leaves the status that a new check has before its first run.
+func (h *clusterHistory) involvesInitialCheckStatus(changeIndex int) bool {
+	c, was := &h.changes[changeIndex], h.priorHistories[changeIndex]
 	if c.Before == "" {
 		return c.After == api.Critical && c.Reason == ""
 	}
@@ -195,20 +195,20 @@ func (h *clusterHistory) isInitialStatusChange(i int) bool {
 
 // checkBeforeChange returns the check of change i as it was before the change, with the given status. later is a more
 // recent row with more details, or nil.
-func (h *clusterHistory) checkBeforeChange(i int, later *source.Check, status string) *source.Check {
-	c := h.changes[i]
+func (h *clusterHistory) checkBeforeChange(changeIndex int, newerRow *source.Check, status string) *source.Check {
+	c := h.changes[changeIndex]
 	if c.Kind == tuiapi.MemberChange {
 		c = toSerfHealthChange(c)
 	}
 	row := &source.Check{Node: c.Node, ID: c.Check, Name: c.CheckName, ServiceID: c.ServiceID, ServiceName: c.Service}
-	if later != nil {
-		*row = *later
+	if newerRow != nil {
+		*row = *newerRow
 	}
-	row.Status, row.Output, row.History = status, "", h.priorHistories[i]
+	row.Status, row.Output, row.History = status, "", h.priorHistories[changeIndex]
 	if status == c.After {
 		row.Output = c.Reason
-	} else if n := len(h.priorHistories[i].Entries); n > 0 {
-		row.Output = h.priorHistories[i].Entries[n-1].Output
+	} else if n := len(h.priorHistories[changeIndex].Entries); n > 0 {
+		row.Output = h.priorHistories[changeIndex].Entries[n-1].Output
 	}
 	row.Reason = row.Output
 	if status != api.Maintenance {
@@ -219,7 +219,7 @@ func (h *clusterHistory) checkBeforeChange(i int, later *source.Check, status st
 }
 
 // mergeCheckHistories merges a check's observed history, which may be nil, with the recorded entries after since.
-func mergeCheckHistories(observed, recorded *source.History, since time.Time) *source.History {
+func mergeCheckHistories(observed, recorded *source.History, recordedAfter time.Time) *source.History {
 	if observed == nil {
 		return recorded
 	}
@@ -233,7 +233,7 @@ func mergeCheckHistories(observed, recorded *source.History, since time.Time) *s
 		all = append(all, entry{e, false})
 	}
 	for _, e := range recorded.Entries {
-		if e.At.After(since) {
+		if e.At.After(recordedAfter) {
 			all = append(all, entry{e, true})
 		}
 	}

@@ -89,13 +89,13 @@ func (s *Connection) RecordPing(meta api.ResponseMeta) {
 }
 
 // RecordDisconnected records that the connection was lost.
-func (s *Connection) RecordDisconnected(problem *source.Problem, retry time.Time) {
+func (s *Connection) RecordDisconnected(problem *source.Problem, retryAt time.Time) {
 	if s.Link == source.Connected {
 		s.Link, s.Since = source.Lost, s.now()
 		s.beginOutage()
 		s.AddEvent(source.EventSource, source.Bad, s.Address, "cannot be reached: "+problem.Text)
 	}
-	s.Problem, s.RetryAt, s.RTT = problem, retry, 0
+	s.Problem, s.RetryAt, s.RTT = problem, retryAt, 0
 	s.markChanged()
 }
 
@@ -110,7 +110,7 @@ func (s *Connection) beginOutage() {
 		}
 		p.readSinceConnect = false
 	}
-	s.recent.markIncomplete()
+	s.recent.markEventsMissed()
 	s.outage = &outageState{leader: s.Raft.cluster.LeaderAddr, commit: s.Raft.cluster.Commit, summary: source.OutageSummary{From: now}}
 }
 

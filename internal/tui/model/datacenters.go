@@ -35,7 +35,7 @@ func (l *datacenterLoader) Readers(a *poll.Agent, _ source.Interest) map[string]
 				a.HandleError(ctx, err, l.status.Fail)
 			} else {
 				a.Update(func() { l.set(names, l.states) }) // the states may take longer
-				states := readDatacenterStates(ctx, a)
+				states := readDatacenterHealth(ctx, a)
 				if ctx.Err() != nil {
 					return // the states are not complete
 				}
@@ -48,8 +48,8 @@ func (l *datacenterLoader) Readers(a *poll.Agent, _ source.Interest) map[string]
 	}}
 }
 
-// readDatacenterStates returns an empty map if the agent does not report the states or the token lacks permission.
-func readDatacenterStates(ctx context.Context, a *poll.Agent) map[string]*source.Datacenter {
+// readDatacenterHealth returns an empty map if the agent does not report the states or the token lacks permission.
+func readDatacenterHealth(ctx context.Context, a *poll.Agent) map[string]*source.Datacenter {
 	states := map[string]*source.Datacenter{}
 	var rows []*health.Datacenter
 	if _, err := a.Get(ctx, health.DatacentersPath, nil, &rows); err == nil {

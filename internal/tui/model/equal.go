@@ -11,7 +11,7 @@ import (
 
 // sameMemberDetails ignores the fields that the model adds.
 func sameMemberDetails(a, b *source.Member) bool {
-	return sameMember(a, b) && a.ID == b.ID && a.Server == b.Server && a.Build == b.Build && a.Protocol == b.Protocol && a.Datacenter == b.Datacenter
+	return sameGossipMember(a, b) && a.ID == b.ID && a.Server == b.Server && a.Build == b.Build && a.Protocol == b.Protocol && a.Datacenter == b.Datacenter
 }
 
 // sameService ignores Worst, which is derived from the problems.
@@ -28,11 +28,11 @@ func sameNode(a, b *source.Node) bool {
 		a.Maintenance == b.Maintenance && a.MaintenanceReason == b.MaintenanceReason && maps.Equal(a.Meta, b.Meta)
 }
 
-// sameCheck also compares the histories: an unchanged one is the same pointer.
-func sameCheck(a, b *source.Check) bool { return *a == *b }
+// checkRowsEqual also compares the histories: an unchanged one is the same pointer.
+func checkRowsEqual(a, b *source.Check) bool { return *a == *b }
 
 func sameInstance(a, b *source.Instance) bool {
 	return a.Node == b.Node && a.NodeAddress == b.NodeAddress && a.ID == b.ID && a.Service == b.Service && a.Address == b.Address &&
 		a.Port == b.Port && a.Health == b.Health && a.Index == b.Index && slices.Equal(a.Tags, b.Tags) && maps.Equal(a.Meta, b.Meta) &&
-		slices.EqualFunc(a.Checks, b.Checks, sameCheck)
+		slices.EqualFunc(a.Checks, b.Checks, checkRowsEqual)
 }

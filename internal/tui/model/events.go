@@ -37,8 +37,8 @@ func (s *eventsSection) finishHistoricalState(st *source.State) {
 	st.Recent.Events = all[:n:n]
 }
 
-// markIncomplete records that the connection was lost. Events since the last received data may be missing.
-func (s *eventsSection) markIncomplete() {
+// markEventsMissed records that the connection was lost. Events since the last received data may be missing.
+func (s *eventsSection) markEventsMissed() {
 	if s.complete {
 		s.complete, s.knownUntil = false, s.now().Add(-maxSilence)
 	}
@@ -61,7 +61,7 @@ func (m *Model) AddEvent(kind source.EventKind, sev source.Severity, object, tex
 // appendEvent adds an event that has just occurred.
 func (m *Model) appendEvent(e source.Event) {
 	s := m.recent
-	if s.lastAction.claimEffect(&e) {
+	if s.lastAction.claimResultingEvent(&e) {
 		return
 	}
 	s.seq++

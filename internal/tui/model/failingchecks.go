@@ -51,14 +51,14 @@ func groupsForCheck(c *source.Check) []checkGroup {
 // Replace removes old and adds cur; either may be nil.
 func (f *failingChecks) Replace(old, cur *source.Check) {
 	for _, g := range groupsForCheck(old) {
-		f.updateGroup(g, old, nil)
+		f.replaceInGroup(g, old, nil)
 	}
 	for _, g := range groupsForCheck(cur) {
-		f.updateGroup(g, nil, cur)
+		f.replaceInGroup(g, nil, cur)
 	}
 }
 
-func (f *failingChecks) updateGroup(g checkGroup, old, cur *source.Check) {
+func (f *failingChecks) replaceInGroup(g checkGroup, old, cur *source.Check) {
 	before := f.WorstInGroup(g)
 	rows := f.groups[g]
 	if rows == nil {

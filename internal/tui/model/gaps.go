@@ -26,11 +26,11 @@ func newGapsSection(m *Model) section {
 	return m.gaps
 }
 
-func (s *gapsSection) readers(a *poll.Agent, _ source.Interest) []reader {
-	return []reader{{"gaps", func(ctx context.Context) { s.pollGaps(ctx, a) }}}
+func (s *gapsSection) readers(a *poll.Agent, _ source.Interest) []readLoop {
+	return []readLoop{{"gaps", func(ctx context.Context) { s.pollCatalogGaps(ctx, a) }}}
 }
 
-func (s *gapsSection) pollGaps(ctx context.Context, a *poll.Agent) {
+func (s *gapsSection) pollCatalogGaps(ctx context.Context, a *poll.Agent) {
 	agent := a.HealthClient()
 	for {
 		cur := source.Gaps{Gaps: clusterhealth.ReadCurrentGaps(ctx, agent, clusterhealth.Scope{Datacenter: a.Datacenter()})}
@@ -79,7 +79,7 @@ func (s *gapsSection) buildState(st, last *source.State) {
 		}
 		st.Service.Gaps, st.Node.Gaps = service.String(), node.String()
 	}
-	if last != nil && last.Problems.Version == st.Problems.Version && sameSlice(last.Services.Down, st.Services.Down) &&
+	if last != nil && last.Problems.Version == st.Problems.Version && isIdenticalSlice(last.Services.Down, st.Services.Down) &&
 		last.IsLeaderless() == st.IsLeaderless() {
 		st.Health = last.Health
 		return
@@ -87,7 +87,7 @@ func (s *gapsSection) buildState(st, last *source.State) {
 	st.EvaluateServiceHealth()
 }
 
-// sameSlice reports whether two slices are the same. A published slice is not modified.
-func sameSlice(a, b []string) bool { return len(a) == len(b) && (len(a) == 0 || &a[0] == &b[0]) }
+// isIdenticalSlice reports whether two slices are the same. A published slice is not modified.
+func isIdenticalSlice(a, b []string) bool { return len(a) == len(b) && (len(a) == 0 || &a[0] == &b[0]) }
 
 func (s *gapsSection) finishHistoricalState(*source.State) {}

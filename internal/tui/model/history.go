@@ -16,18 +16,18 @@ import (
 )
 
 // readers returns the reader that loads the servers' history, once per connection.
-func (s *eventsSection) readers(a *poll.Agent, _ source.Interest) []reader {
-	return []reader{{"history", func(ctx context.Context) {
-		if !s.needsHistory(a) || !a.WaitForInitialRows(ctx) {
+func (s *eventsSection) readers(a *poll.Agent, _ source.Interest) []readLoop {
+	return []readLoop{{"history", func(ctx context.Context) {
+		if !s.needsHistoryElseMarkReady(a) || !a.WaitForInitialRows(ctx) {
 			return
 		}
-		for interval := a.StartupDelay; poll.Sleep(ctx, interval) && !s.readHistory(ctx, a); interval = poll.SlowInterval {
+		for interval := a.StartupDelay; poll.Sleep(ctx, interval) && !s.loadServerHistory(ctx, a); interval = poll.SlowInterval {
 		}
 	}}}
 }
 
-// needsHistory reports whether the history must be read. Only ctl agents have one.
-func (s *eventsSection) needsHistory(a *poll.Agent) (missing bool) {
+// needsHistoryElseMarkReady reports whether the history must be read. Only ctl agents have one.
+func (s *eventsSection) needsHistoryElseMarkReady(a *poll.Agent) (missing bool) {
 	a.Update(func() {
 		missing = !s.complete && (a.Streaming || s.Connection.Agent.Build != "")
 		if !missing {
@@ -41,8 +41,8 @@ func (s *eventsSection) needsHistory(a *poll.Agent) (missing bool) {
 // services.
 const maxHistoryNodes = 32
 
-// readHistory reads and adds the changes since the last known one. It returns false if it must be retried.
-func (s *eventsSection) readHistory(ctx context.Context, a *poll.Agent) (done bool) {
+// loadServerHistory reads and adds the changes since the last known one. It returns false if it must be retried.
+func (s *eventsSection) loadServerHistory(ctx context.Context, a *poll.Agent) (done bool) {
 	var since, until time.Time
 	a.UpdateIf(func() bool {
 		since, until = s.knownUntil, s.now()
@@ -62,7 +62,7 @@ func (s *eventsSection) readHistory(ctx context.Context, a *poll.Agent) (done bo
 	h := newClusterHistory(&resp, a.Now().Add(-meta.ReadTime-meta.Latency/2), until)
 	var recording *undolog.Recording
 	a.Update(func() {
-		s.addHistory(h, since, until)
+		s.mergeServerHistory(h, since, until)
 		s.complete = true
 		s.markReady(false)
 		recording = s.Recording(s.now())
@@ -70,7 +70,7 @@ func (s *eventsSection) readHistory(ctx context.Context, a *poll.Agent) (done bo
 	if !since.IsZero() || recording.Since().After(until) {
 		return true // the preceding period is already known, or there would be a gap
 	}
-	before := s.deriveRecording(h, recording.StateAt(until), readNodeInstances(ctx, a, h.ChangedNodes(maxHistoryNodes)))
+	before := s.recordingFromServerHistory(h, recording.StateAt(until), readServiceNamesByInstance(ctx, a, h.ChangedNodes(maxHistoryNodes)))
 	a.UpdateIf(func() bool {
 		s.undoLog.PrependHistory(before, until)
 		return false
@@ -81,9 +81,9 @@ func (s *eventsSection) readHistory(ctx context.Context, a *poll.Agent) (done bo
 // historyOverlap is added to the time since the last known change to allow for clock skew.
 const historyOverlap = 10 * time.Second
 
-// readNodeInstances returns the service name of each instance on nodes, by node and instance ID. Nodes that cannot be
+// readServiceNamesByInstance returns the service name of each instance on nodes, by node and instance ID. Nodes that cannot be
 // read are omitted.
-func readNodeInstances(ctx context.Context, a *poll.Agent, nodes []string) map[string]map[string]string {
+func readServiceNamesByInstance(ctx context.Context, a *poll.Agent, nodes []string) map[string]map[string]string {
 	all := map[string]map[string]string{}
 	for _, name := range nodes {
 		var on tuiapi.NodeServices
@@ -101,9 +101,9 @@ func readNodeInstances(ctx context.Context, a *poll.Agent, nodes []string) map[s
 // maxDerivedRows is the maximum number of rows kept for derived states.
 const maxDerivedRows = 4000
 
-// deriveRecording returns a recording of the period before state. It does not need the lock, and takes ownership of
+// recordingFromServerHistory returns a recording of the period before state. It does not need the lock, and takes ownership of
 // state.
-func (s *eventsSection) deriveRecording(h *clusterHistory, state *source.State, instances map[string]map[string]string) *undolog.Recording {
+func (s *eventsSection) recordingFromServerHistory(h *clusterHistory, state *source.State, instances map[string]map[string]string) *undolog.Recording {
 	if c := &state.Cluster; c.LeaderName != "" && !c.Elected {
 		c.LeaderSince, c.Elected = h.LeaderSince(c.LeaderName)
 	}
@@ -148,9 +148,9 @@ func (s *eventsSection) deriveRecording(h *clusterHistory, state *source.State, 
 	return s.undoLog.RecordingFromChanges(state, since, changes)
 }
 
-// addHistory merges the events and check statuses between since and until into the observed ones, and replaces
+// mergeServerHistory merges the events and check statuses between since and until into the observed ones, and replaces
 // observation times with the actual times of the changes.
-func (s *eventsSection) addHistory(h *clusterHistory, since, until time.Time) {
+func (s *eventsSection) mergeServerHistory(h *clusterHistory, since, until time.Time) {
 	s.mergeHistoricalEvents(h.EventsSince(since, source.MaxEvents), since)
 	h.ForEachCheckHistory(func(key string, recorded *source.History) {
 		s.histories[key] = mergeCheckHistories(s.histories[key], recorded, since)
@@ -165,7 +165,7 @@ func (s *eventsSection) addHistory(h *clusterHistory, since, until time.Time) {
 			}
 		}
 	}
-	s.refreshCheckHistories()
+	s.attachCheckHistories()
 	if c := &s.Raft.cluster; c.LeaderName != "" && !c.Elected {
 		c.LeaderSince, c.Elected = h.LeaderSince(c.LeaderName)
 		s.Raft.markChanged()
@@ -206,8 +206,8 @@ func (s *eventsSection) mergeHistoricalEvents(recorded []source.Event, since tim
 // duplicateEventWindow is the maximum delay between a change and its observation.
 const duplicateEventWindow = 2 * time.Second
 
-// refreshCheckHistories replaces the rows of checks whose history has changed.
-func (m *Model) refreshCheckHistories() {
+// attachCheckHistories replaces the rows of checks whose history has changed.
+func (m *Model) attachCheckHistories() {
 	renew := func(c *source.Check) *source.Check {
 		h := m.histories[checkKey(c)]
 		if h == nil || h == c.History {

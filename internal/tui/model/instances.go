@@ -42,16 +42,16 @@ func instanceKey(r *source.Instance) string { return r.Node + "\x00" + r.ID }
 
 func (s *instancesSection) applyInterest(in source.Interest) {
 	if in.Service != s.service {
-		s.recordSelection()
+		s.recordSelectionForUndo()
 		s.service = in.Service
 		s.rows.Reset()
-		s.resetStatus()
+		s.resetLoadStatus()
 	}
 	s.setVisible(in.Service != "")
 }
 
-// recordSelection records which service was visible, with its data.
-func (s *instancesSection) recordSelection() {
+// recordSelectionForUndo records which service was visible, with its data.
+func (s *instancesSection) recordSelectionForUndo() {
 	was := &source.ServiceDetail{Name: s.service, Rows: s.rows.View()}
 	s.Model.undoLog.Add(undolog.Change{At: s.now(), Kind: s.selectionChanges, Old: was}, len(was.Rows))
 }
@@ -60,21 +60,21 @@ func (s *instancesSection) streamTopics(in source.Interest) []Topic {
 	if in.Service == "" {
 		return nil
 	}
-	name := in.Service
-	return []Topic{{"service:" + name, func() Receiver {
+	service := in.Service
+	return []Topic{{"service:" + service, func() Receiver {
 		return &listReceiver[source.Instance]{decode: api.DecodeInstance, key: instanceKey,
-			replaceAll: func(rows []*source.Instance) { s.set(name, rows, false) },
-			put:        func(r *source.Instance) { s.put(name, r) },
-			remove:     func(key string) { s.remove(name, key) }}
+			replaceAll: func(rows []*source.Instance) { s.set(service, rows, false) },
+			put:        func(r *source.Instance) { s.put(service, r) },
+			remove:     func(instanceID string) { s.remove(service, instanceID) }}
 	}, s.markFailed}}
 }
 
-func (s *instancesSection) readers(a *poll.Agent, in source.Interest) []reader {
+func (s *instancesSection) readers(a *poll.Agent, in source.Interest) []readLoop {
 	if in.Service == "" || a.Streaming {
 		return nil
 	}
-	return []reader{{"service/" + in.Service, func(ctx context.Context) {
-		poll.Watch(ctx, a, "/v1/health/service/"+url.PathEscape(in.Service), nil, poll.MinWatchInterval, errorReporter(&s.sectionBase), func(all []*api.Instance, stale bool) {
+	return []readLoop{{"service/" + in.Service, func(ctx context.Context) {
+		poll.Watch(ctx, a, "/v1/health/service/"+url.PathEscape(in.Service), nil, poll.MinWatchInterval, failSectionsFunc(&s.sectionBase), func(all []*api.Instance, stale bool) {
 			rows := make([]*source.Instance, 0, len(all))
 			for _, j := range all {
 				rows = append(rows, j.ToRow())
@@ -90,29 +90,29 @@ func (s *instancesSection) buildState(st, _ *source.State) {
 
 func (s *instancesSection) finishHistoricalState(*source.State) {}
 
-func (s *instancesSection) set(name string, rows []*source.Instance, stale bool) {
-	if s.service != name {
+func (s *instancesSection) set(service string, rows []*source.Instance, stale bool) {
+	if s.service != service {
 		return
 	}
 	s.markReady(stale)
 	for _, i := range rows {
-		s.recordCheckStatuses(i.Checks, false)
+		s.appendCheckHistories(i.Checks, false)
 	}
 	s.rows.Replace(rows, nil)
 	s.pruneCheckHistories()
 }
 
-func (s *instancesSection) put(name string, r *source.Instance) {
-	if s.service != name {
+func (s *instancesSection) put(service string, r *source.Instance) {
+	if s.service != service {
 		return
 	}
-	s.recordCheckStatuses(r.Checks, false)
+	s.appendCheckHistories(r.Checks, false)
 	s.rows.Put(r)
 	s.markChanged()
 }
 
-func (s *instancesSection) remove(name, key string) {
-	if s.service == name && s.rows.Remove(key) != nil {
+func (s *instancesSection) remove(service, instanceID string) {
+	if s.service == service && s.rows.Remove(instanceID) != nil {
 		s.markChanged()
 	}
 }

@@ -24,7 +24,7 @@ func newKeySection(m *Model) section {
 func (s *keySection) applyInterest(in source.Interest) {
 	if in.Key != s.value.Key {
 		s.value, s.versions = source.Key{Key: in.Key}, nil
-		s.resetStatus()
+		s.resetLoadStatus()
 	}
 	s.setVisible(in.Key != "")
 }
@@ -36,21 +36,21 @@ func (s *keySection) streamTopics(in source.Interest) []Topic {
 	return []Topic{{"key:" + in.Key, func() Receiver { return &keyReceiver{s, in.Key} }, s.markFailed}}
 }
 
-func (s *keySection) readers(a *poll.Agent, in source.Interest) []reader {
+func (s *keySection) readers(a *poll.Agent, in source.Interest) []readLoop {
 	if in.Key == "" {
 		return nil
 	}
 	// The change stream has only the current version.
-	versions := reader{"key-history/" + in.Key, func(ctx context.Context) {
+	versions := readLoop{"key-history/" + in.Key, func(ctx context.Context) {
 		poll.Watch(ctx, a, api.KeyPath(in.Key), url.Values{"history": {""}}, poll.MinWatchInterval, func(*source.Problem) {}, func(all []*api.KeyVersion, _ bool) {
-			s.setVersions(in.Key, all)
+			s.setKeyHistory(in.Key, all)
 		})
 	}}
 	if a.Streaming {
-		return []reader{versions}
+		return []readLoop{versions}
 	}
-	return []reader{versions, {"key/" + in.Key, func(ctx context.Context) {
-		poll.Watch(ctx, a, api.KeyPath(in.Key), nil, poll.MinWatchInterval, errorReporter(&s.sectionBase), func(all []*api.KVEntry, stale bool) {
+	return []readLoop{versions, {"key/" + in.Key, func(ctx context.Context) {
+		poll.Watch(ctx, a, api.KeyPath(in.Key), nil, poll.MinWatchInterval, failSectionsFunc(&s.sectionBase), func(all []*api.KVEntry, stale bool) {
 			k := source.Key{Key: in.Key}
 			if len(all) > 0 {
 				k = all[0].ToRow()
@@ -67,7 +67,7 @@ func (s *keySection) buildState(st, _ *source.State) {
 
 func (s *keySection) finishHistoricalState(st *source.State) { st.Key = source.Key{} }
 
-func (s *keySection) setVersions(key string, versions []*api.KeyVersion) {
+func (s *keySection) setKeyHistory(key string, versions []*api.KeyVersion) {
 	if s.value.Key != key {
 		return
 	}

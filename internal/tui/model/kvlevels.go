@@ -50,24 +50,24 @@ func (s *kvLevelsSection) applyInterest(in source.Interest) {
 func (s *kvLevelsSection) streamTopics(in source.Interest) []Topic {
 	var all []Topic
 	for _, prefix := range in.Prefixes[:min(len(in.Prefixes), maxStreamedLevels)] {
-		all = append(all, Topic{"level:" + prefix, func() Receiver { return &levelReceiver{s: s, prefix: prefix} }, func(p *source.Problem) { s.failLevel(prefix, p) }})
+		all = append(all, Topic{"level:" + prefix, func() Receiver { return &levelReceiver{s: s, prefix: prefix} }, func(p *source.Problem) { s.markLevelFailed(prefix, p) }})
 	}
 	return all
 }
 
-func (s *kvLevelsSection) readers(a *poll.Agent, in source.Interest) []reader {
-	var all []reader
+func (s *kvLevelsSection) readers(a *poll.Agent, in source.Interest) []readLoop {
+	var all []readLoop
 	for i, prefix := range in.Prefixes {
 		if a.Streaming && i < maxStreamedLevels {
 			continue
 		}
-		all = append(all, reader{"level/" + prefix, func(ctx context.Context) {
+		all = append(all, readLoop{"level/" + prefix, func(ctx context.Context) {
 			minInterval := poll.MinWatchInterval
 			if i >= maxWatchedLevels {
 				minInterval = levelPollInterval
 			}
 			q := url.Values{"keys": {""}, "separator": {"/"}}
-			fail := func(p *source.Problem) { s.failLevel(prefix, p) }
+			fail := func(p *source.Problem) { s.markLevelFailed(prefix, p) }
 			poll.Watch(ctx, a, api.KeyPath(prefix), q, minInterval, fail, func(keys []string, stale bool) {
 				s.set(prefix, childrenFromKeys(prefix, keys), stale)
 			})
@@ -100,20 +100,20 @@ func (s *kvLevelsSection) set(prefix string, children []source.Child, stale bool
 	s.open[prefix] = &source.Level{Prefix: prefix, Children: children, Status: s.status}
 }
 
-// failLevel records that a level could not be read.
-func (s *kvLevelsSection) failLevel(prefix string, err *source.Problem) {
+// markLevelFailed records that a level could not be read.
+func (s *kvLevelsSection) markLevelFailed(prefix string, problem *source.Problem) {
 	old := s.open[prefix]
 	if old == nil {
 		return // closed in the meantime
 	}
 	l := new(*old)
-	if err.IsUnknownPath() {
+	if problem.IsUnknownPath() {
 		l.Phase, l.Problem = source.Unsupported, nil
 		s.markUnsupported()
 	} else {
-		l.Phase, l.Problem = source.Failed, err
+		l.Phase, l.Problem = source.Failed, problem
 		if prefix == "" {
-			s.markFailed(err)
+			s.markFailed(problem)
 		}
 	}
 	s.markChanged()

@@ -33,7 +33,7 @@ type loaderSection[T any] struct {
 
 func newLoaderSection[T any](m *Model, o loader[T], visible source.Section, stateField func(*source.State) *T) section {
 	s := &loaderSection[T]{sectionBase: sectionBase{Model: m}, loader: o, visible: visible, stateField: stateField}
-	o.SetReporter(poll.StatusReporter{Ready: func(stale bool) { s.markReady(stale) }, IsCurrent: s.isCurrent, Fail: errorReporter(&s.sectionBase), Changed: s.markChanged})
+	o.SetReporter(poll.StatusReporter{Ready: func(stale bool) { s.markReady(stale) }, IsCurrent: s.lastReadSucceeded, Fail: failSectionsFunc(&s.sectionBase), Changed: s.markChanged})
 	return s
 }
 
@@ -42,10 +42,10 @@ func (s *loaderSection[T]) applyInterest(in source.Interest) {
 	s.setVisible(in.Sections&s.visible != 0)
 }
 
-func (s *loaderSection[T]) readers(a *poll.Agent, in source.Interest) (all []reader) {
+func (s *loaderSection[T]) readers(a *poll.Agent, in source.Interest) (all []readLoop) {
 	if in.Sections&s.visible != 0 {
 		for name, run := range s.loader.Readers(a, in) {
-			all = append(all, reader{name, run})
+			all = append(all, readLoop{name, run})
 		}
 	}
 	return all

@@ -30,7 +30,7 @@ func (s *logSection) applyInterest(in source.Interest) {
 		s.level = in.LogLevel
 		if in.LogLevel != "" {
 			s.lines = ordered.Ring[source.LogLine]{Max: maxLogLines}
-			s.resetStatus()
+			s.resetLoadStatus()
 		}
 	}
 	s.setVisible(in.LogLevel != "")
@@ -43,11 +43,11 @@ func (s *logSection) streamTopics(in source.Interest) []Topic {
 	return []Topic{{"log:" + in.LogLevel, func() Receiver { return logReceiver{s} }, s.markFailed}}
 }
 
-func (s *logSection) readers(a *poll.Agent, in source.Interest) []reader {
+func (s *logSection) readers(a *poll.Agent, in source.Interest) []readLoop {
 	if in.LogLevel == "" || a.Streaming {
 		return nil
 	}
-	return []reader{{"log/" + in.LogLevel, func(ctx context.Context) { s.tailLog(ctx, a, in.LogLevel) }}}
+	return []readLoop{{"log/" + in.LogLevel, func(ctx context.Context) { s.tailLog(ctx, a, in.LogLevel) }}}
 }
 
 // tailLog streams new log lines.
@@ -55,7 +55,7 @@ func (s *logSection) tailLog(ctx context.Context, a *poll.Agent, level string) {
 	for {
 		resp, err := a.Request(ctx, http.MethodGet, "/v1/agent/monitor", url.Values{"loglevel": {level}}, nil)
 		if err != nil {
-			a.HandleError(ctx, err, errorReporter(&s.sectionBase))
+			a.HandleError(ctx, err, failSectionsFunc(&s.sectionBase))
 		} else {
 			a.Update(func() { s.markReady(false) })
 			lines := bufio.NewScanner(resp.Body)

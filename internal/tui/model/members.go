@@ -57,14 +57,14 @@ func (s *membersSection) streamTopics(source.Interest) []Topic {
 }
 
 // readers polls the coordinates and, without a stream, the members, because they have no index.
-func (s *membersSection) readers(a *poll.Agent, _ source.Interest) []reader {
-	all := []reader{{"coordinates", func(ctx context.Context) {
+func (s *membersSection) readers(a *poll.Agent, _ source.Interest) []readLoop {
+	all := []readLoop{{"coordinates", func(ctx context.Context) {
 		if !a.Streaming || a.WaitForInitialRows(ctx) {
 			s.pollCoordinates(ctx, a)
 		}
 	}}}
 	if !a.Streaming {
-		all = append(all, reader{"members", func(ctx context.Context) { s.pollMembers(ctx, a) }})
+		all = append(all, readLoop{"members", func(ctx context.Context) { s.pollMembers(ctx, a) }})
 	}
 	return all
 }
@@ -124,8 +124,8 @@ func (s *membersSection) pollMembers(ctx context.Context, a *poll.Agent) {
 		var all []*api.Member
 		meta, err := a.Get(ctx, "/v1/agent/members", nil, &all)
 		if err != nil {
-			a.HandleError(ctx, err, errorReporter(&s.sectionBase))
-		} else if cur := api.MemberRows(all); !loaded || !slices.EqualFunc(last, cur, sameMember) {
+			a.HandleError(ctx, err, failSectionsFunc(&s.sectionBase))
+		} else if cur := api.MemberRows(all); !loaded || !slices.EqualFunc(last, cur, sameGossipMember) {
 			last, loaded = cur, true
 			a.Update(func() { s.set(api.MemberRows(all), false) })
 		}
@@ -141,7 +141,7 @@ func (s *membersSection) pollMembers(ctx context.Context, a *poll.Agent) {
 	}
 }
 
-func sameMember(a, b *source.Member) bool {
+func sameGossipMember(a, b *source.Member) bool {
 	return a.Name == b.Name && a.State == b.State && a.Address == b.Address && a.Port == b.Port && maps.Equal(a.Tags, b.Tags)
 }
 
@@ -150,13 +150,13 @@ func (s *membersSection) buildState(st, _ *source.State) {
 	if s.hasWAN {
 		st.Members.WAN = s.wan.View()
 	}
-	countMembers(&st.Members)
+	updateMemberCounts(&st.Members)
 }
 
-func (s *membersSection) finishHistoricalState(st *source.State) { countMembers(&st.Members) }
+func (s *membersSection) finishHistoricalState(st *source.State) { updateMemberCounts(&st.Members) }
 
-// countMembers counts the members of the LAN pool.
-func countMembers(m *source.Members) {
+// updateMemberCounts counts the members of the LAN pool.
+func updateMemberCounts(m *source.Members) {
 	m.Alive, m.Failed, m.Left = 0, 0, 0
 	for _, r := range m.LAN {
 		switch r.State {
@@ -175,12 +175,12 @@ func countMembers(m *source.Members) {
 func (s *membersSection) set(rows []*source.Member, wan bool) {
 	if wan {
 		s.hasWAN = s.hasWAN || len(rows) > 0
-		s.wan.Replace(rows, func(old, cur *source.Member) { s.handleChange(old, cur, true, false) })
+		s.wan.Replace(rows, func(old, cur *source.Member) { s.annotateAndEmitEvent(old, cur, true, false) })
 		s.markChanged()
 		return
 	}
 	first := s.markReady(false)
-	s.lan.Replace(rows, func(old, cur *source.Member) { s.handleChange(old, cur, false, first) })
+	s.lan.Replace(rows, func(old, cur *source.Member) { s.annotateAndEmitEvent(old, cur, false, first) })
 	s.Raft.reevaluateVoters()
 }
 
@@ -189,7 +189,7 @@ func (s *membersSection) put(r *source.Member, wan bool) {
 	if wan {
 		l, s.hasWAN = &s.wan, true
 	}
-	s.handleChange(l.Get(r.Name), r, wan, false)
+	s.annotateAndEmitEvent(l.Get(r.Name), r, wan, false)
 	l.Put(r)
 	s.markChanged()
 	if r.Server && !wan {
@@ -203,7 +203,7 @@ func (s *membersSection) remove(name string, wan bool) {
 		l = &s.wan
 	}
 	if old := l.Remove(name); old != nil {
-		s.handleChange(old, nil, wan, false)
+		s.annotateAndEmitEvent(old, nil, wan, false)
 		s.markChanged()
 		if old.Server && !wan {
 			s.Raft.reevaluateVoters()
@@ -211,7 +211,7 @@ func (s *membersSection) remove(name string, wan bool) {
 	}
 }
 
-func (s *membersSection) handleChange(old, cur *source.Member, wan, first bool) {
+func (s *membersSection) annotateAndEmitEvent(old, cur *source.Member, wan, initialLoad bool) {
 	if cur != nil && old != nil {
 		cur.Since = old.Since
 	}
@@ -230,7 +230,7 @@ func (s *membersSection) handleChange(old, cur *source.Member, wan, first bool) 
 	if was == is || wan {
 		return
 	}
-	if first {
+	if initialLoad {
 		if s.outage != nil {
 			s.outage.summary.MembersChanged++
 			if cur != nil {
@@ -249,8 +249,8 @@ func (s *membersSection) handleChange(old, cur *source.Member, wan, first bool) 
 	s.appendEvent(source.MemberChangeEvent(s.now(), cur.Name, was, is))
 }
 
-// stateAndVersion returns a LAN member's state and version, or "" if the member is unknown.
-func (s *membersSection) stateAndVersion(name string) (state, build string) {
+// gossipStatusAndBuild returns a LAN member's state and version, or "" if the member is unknown.
+func (s *membersSection) gossipStatusAndBuild(name string) (state, build string) {
 	if r := s.lan.Get(name); r != nil {
 		return r.State, r.Build
 	}

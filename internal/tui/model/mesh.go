@@ -54,7 +54,7 @@ func (s *meshLoader) SetInterest(in source.Interest) {
 
 // Readers returns the read loops by name. Each runs until its context is canceled.
 func (s *meshLoader) Readers(a *poll.Agent, in source.Interest) map[string]func(context.Context) {
-	all := map[string]func(context.Context){"default of intentions": func(ctx context.Context) { s.pollDefaultAction(ctx, a) }}
+	all := map[string]func(context.Context){"default of intentions": func(ctx context.Context) { s.pollDefaultIntention(ctx, a) }}
 	if in.Topology != "" {
 		all["calls of "+in.Topology] = func(ctx context.Context) { s.watchTopology(ctx, a, in.Topology) }
 	}
@@ -62,7 +62,7 @@ func (s *meshLoader) Readers(a *poll.Agent, in source.Interest) map[string]func(
 		all[path] = func(ctx context.Context) {
 			poll.Watch(ctx, a, path, nil, poll.MinWatchInterval, func(p *source.Problem) { s.handleListError(i, p) }, func(objects []meshObjectJSON, stale bool) {
 				s.lists[i] = meshList{rows: toMeshRows(objects)}
-				s.updateStatus(stale)
+				s.reportIfComplete(stale)
 				select {
 				case s.changed <- struct{}{}:
 				default: // a read of the default action is already pending
@@ -73,9 +73,9 @@ func (s *meshLoader) Readers(a *poll.Agent, in source.Interest) map[string]func(
 	return all
 }
 
-// pollDefaultAction reads the action for traffic that matches no intention. It does so when intentions change, because
+// pollDefaultIntention reads the action for traffic that matches no intention. It does so when intentions change, because
 // a wildcard intention overrides the default, and periodically, because agents do not report configuration changes.
-func (s *meshLoader) pollDefaultAction(ctx context.Context, a *poll.Agent) {
+func (s *meshLoader) pollDefaultIntention(ctx context.Context, a *poll.Agent) {
 	timer := time.NewTimer(0)
 	defer timer.Stop()
 	wildcardQuery := url.Values{"source": {source.AllServices}, "destination": {source.AllServices}}
@@ -93,41 +93,41 @@ func (s *meshLoader) pollDefaultAction(ctx context.Context, a *poll.Agent) {
 			result = api.IntentionAllow
 		}
 		if err != nil {
-			a.HandleError(ctx, err, func(*source.Problem) { s.setDefaultAction("") })
+			a.HandleError(ctx, err, func(*source.Problem) { s.setDefaultIntention("") })
 		} else if ctx.Err() == nil {
-			a.Update(func() { s.setDefaultAction(result) })
+			a.Update(func() { s.setDefaultIntention(result) })
 		}
 		timer.Reset(poll.SlowInterval)
 	}
 }
 
-func (s *meshLoader) setDefaultAction(result string) {
+func (s *meshLoader) setDefaultIntention(action string) {
 	switch {
 	case !s.defaultRead:
-		s.defaultAction, s.defaultRead = result, true
-		s.updateStatus(false)
-	case s.defaultAction != result:
-		s.defaultAction = result
+		s.defaultAction, s.defaultRead = action, true
+		s.reportIfComplete(false)
+	case s.defaultAction != action:
+		s.defaultAction = action
 		s.status.Changed()
 	}
 }
 
 // handleListError records a failed list request. It is called again for every retry that fails.
-func (s *meshLoader) handleListError(i int, p *source.Problem) {
+func (s *meshLoader) handleListError(listIndex int, p *source.Problem) {
 	if p.IsUnknownPath() {
 		s.status.Fail(p)
 		return
 	}
-	l := &s.lists[i]
+	l := &s.lists[listIndex]
 	repeated := l.failed != nil && l.failed.Text == p.Text
 	l.failed = p
-	if !repeated || s.missingListError() == nil {
-		s.updateStatus(false)
+	if !repeated || s.partialLoadError() == nil {
+		s.reportIfComplete(false)
 	}
 }
 
-// missingListError returns the error of a list that has never been read, provided the other list was read.
-func (s *meshLoader) missingListError() *source.Problem {
+// partialLoadError returns the error of a list that has never been read, provided the other list was read.
+func (s *meshLoader) partialLoadError() *source.Problem {
 	for i, l := range s.lists {
 		if other := s.lists[1-i]; l.rows == nil && l.failed != nil && other.rows != nil && other.failed == nil {
 			return l.failed
@@ -136,12 +136,12 @@ func (s *meshLoader) missingListError() *source.Problem {
 	return nil
 }
 
-// updateStatus updates the status once every request has completed.
-func (s *meshLoader) updateStatus(stale bool) {
+// reportIfComplete updates the status once every request has completed.
+func (s *meshLoader) reportIfComplete(stale bool) {
 	first, second := s.lists[0], s.lists[1]
 	switch failed := cmp.Or(first.failed, second.failed); {
 	case !s.defaultRead, first.rows == nil && first.failed == nil, second.rows == nil && second.failed == nil:
-	case failed == nil || s.missingListError() != nil:
+	case failed == nil || s.partialLoadError() != nil:
 		s.status.Ready(stale)
 	default:
 		s.status.Fail(failed)
@@ -150,7 +150,7 @@ func (s *meshLoader) updateStatus(stale bool) {
 
 // State returns the objects for display.
 func (s *meshLoader) State(st source.Status) source.Mesh {
-	out := source.Mesh{Status: st, Intentions: s.lists[intentionList].rows, Default: s.defaultAction, Missing: s.missingListError(), Topology: s.topology}
+	out := source.Mesh{Status: st, Intentions: s.lists[intentionList].rows, Default: s.defaultAction, Missing: s.partialLoadError(), Topology: s.topology}
 	out.Rows = slices.Concat(out.Intentions, s.lists[configEntryList].rows)
 	slices.SortStableFunc(out.Rows, func(a, b *source.MeshObject) int { return cmp.Compare(meshDisplayRank(a), meshDisplayRank(b)) })
 	return out

@@ -109,14 +109,14 @@ func formatServiceSplits(service string, splits json.RawMessage) (all []string) 
 
 // appendSettingSummary appends the name and value of each setting that is set; for lists, it appends their length.
 // length tracks the size of the summary.
-func appendSettingSummary(settings []string, name string, value json.RawMessage, length *int) []string {
+func appendSettingSummary(settings []string, name string, value json.RawMessage, totalLen *int) []string {
 	text := string(value)
 	switch {
-	case text == "null" || text == `""` || text == "0" || text == "false" || *length > maxEntrySummaryLen:
+	case text == "null" || text == `""` || text == "0" || text == "false" || *totalLen > maxEntrySummaryLen:
 		return settings
 	case text[0] == '{':
 		_ = jsonutil.EachMember(value, func(member string, value json.RawMessage) { // part of a valid object
-			settings = appendSettingSummary(settings, name+"."+member, value, length)
+			settings = appendSettingSummary(settings, name+"."+member, value, totalLen)
 		})
 		return settings
 	case text[0] == '[':
@@ -128,6 +128,6 @@ func appendSettingSummary(settings []string, name string, value json.RawMessage,
 	case text[0] == '"':
 		_ = json.Unmarshal(value, &text) // part of a valid object
 	}
-	*length += len(name) + len(text)
+	*totalLen += len(name) + len(text)
 	return append(settings, name+" "+text)
 }

@@ -84,9 +84,9 @@ func (m *Model) SetInterest(in source.Interest) {
 	}
 }
 
-// recordCheckStatus appends c's status to its history and sets c.History. changed means that c previously had another
+// appendCheckHistory appends c's status to its history and sets c.History. changed means that c previously had another
 // status or did not exist.
-func (m *Model) recordCheckStatus(c *source.Check, changed bool) {
+func (m *Model) appendCheckHistory(c *source.Check, isTransition bool) {
 	key := checkKey(c)
 	h := m.histories[key]
 	if h != nil {
@@ -97,7 +97,7 @@ func (m *Model) recordCheckStatus(c *source.Check, changed bool) {
 			return
 		}
 	}
-	next := &source.History{Index: c.Index, Complete: changed}
+	next := &source.History{Index: c.Index, Complete: isTransition}
 	if h != nil {
 		next.Flaps, next.Complete = h.Flaps, h.Complete
 		next.Entries = append(make([]source.HistoryEntry, 0, len(h.Entries)+1), h.Entries...)
@@ -110,9 +110,9 @@ func (m *Model) recordCheckStatus(c *source.Check, changed bool) {
 	m.histories[key], c.History = next, next
 }
 
-func (m *Model) recordCheckStatuses(checks []*source.Check, changed bool) {
+func (m *Model) appendCheckHistories(checks []*source.Check, isTransition bool) {
 	for _, c := range checks {
-		m.recordCheckStatus(c, changed)
+		m.appendCheckHistory(c, isTransition)
 	}
 }
 

@@ -117,7 +117,7 @@ func TestOlderRowIsIgnored(t *testing.T) {
 	m := New(time.Now)
 	show := func(index uint64, status string) *source.History {
 		c := &source.Check{Node: "n1", ID: "c", Status: status, Index: index}
-		m.recordCheckStatus(c, false)
+		m.appendCheckHistory(c, false)
 		return c.History
 	}
 	show(5, api.Critical)

@@ -35,7 +35,7 @@ func newNodeDetailSection(m *Model) section {
 		Clear:  func(st *source.State) { st.Node.Node, st.Node.Services, st.Node.Checks = nil, nil, nil },
 	}
 	services := undolog.RecordList(&m.undoLog, m.now, &s.services, undolog.RowSpec[source.Instance]{Slice: func(st *source.State) *[]*source.Instance { return &st.Node.Services }, Equal: sameInstance})
-	rows := undolog.RowSpec[source.Check]{Slice: checksOfNode, Equal: sameCheck, DisplayOrder: source.CompareChecks}
+	rows := undolog.RowSpec[source.Check]{Slice: nodeChecksField, Equal: checkRowsEqual, DisplayOrder: source.CompareChecks}
 	checks := undolog.RecordList(&m.undoLog, m.now, &s.checks, rows)
 	s.selectionChanges = m.undoLog.NewKind(func(u *undolog.Undo, c *undolog.Change) {
 		if old, ok := c.Old.(*source.NodeDetail); ok {
@@ -52,21 +52,21 @@ func newNodeDetailSection(m *Model) section {
 	return s
 }
 
-func checksOfNode(st *source.State) *[]*source.Check { return &st.Node.Checks }
+func nodeChecksField(st *source.State) *[]*source.Check { return &st.Node.Checks }
 
 func (s *nodeDetailSection) applyInterest(in source.Interest) {
 	if in.Node != s.name {
-		s.recordSelection()
+		s.recordSelectionForUndo()
 		s.name, s.node = in.Node, nil
 		s.services.Reset()
 		s.checks.Reset()
-		s.resetStatus()
+		s.resetLoadStatus()
 	}
 	s.setVisible(in.Node != "")
 }
 
-// recordSelection records which node was visible, with its data.
-func (s *nodeDetailSection) recordSelection() {
+// recordSelectionForUndo records which node was visible, with its data.
+func (s *nodeDetailSection) recordSelectionForUndo() {
 	was := &source.NodeDetail{Name: s.name, Node: s.node, Services: s.services.View(), Checks: s.checks.View()}
 	rows := len(was.Services) + len(was.Checks)
 	s.Model.undoLog.Add(undolog.Change{At: s.now(), Kind: s.selectionChanges, Old: was}, rows)
@@ -82,11 +82,11 @@ func (s *nodeDetailSection) streamTopics(in source.Interest) []Topic {
 }
 
 // readers reads a node with its services, and its checks.
-func (s *nodeDetailSection) readers(a *poll.Agent, in source.Interest) []reader {
+func (s *nodeDetailSection) readers(a *poll.Agent, in source.Interest) []readLoop {
 	if in.Node == "" || a.Streaming {
 		return nil
 	}
-	return []reader{{"node/" + in.Node, func(ctx context.Context) {
+	return []readLoop{{"node/" + in.Node, func(ctx context.Context) {
 		var on tuiapi.NodeServices // guarded by the watcher's lock
 		var checks []*tuiapi.Check
 		var have [2]bool
@@ -96,12 +96,12 @@ func (s *nodeDetailSection) readers(a *poll.Agent, in source.Interest) []reader 
 			}
 		}
 		a.Spawn(func() {
-			poll.Watch(ctx, a, "/v1/health/node/"+url.PathEscape(in.Node), nil, poll.MinWatchInterval, errorReporter(&s.sectionBase), func(all []*tuiapi.Check, stale bool) {
+			poll.Watch(ctx, a, "/v1/health/node/"+url.PathEscape(in.Node), nil, poll.MinWatchInterval, failSectionsFunc(&s.sectionBase), func(all []*tuiapi.Check, stale bool) {
 				checks, have[1] = all, true
 				publish(stale)
 			})
 		})
-		poll.Watch(ctx, a, "/v1/catalog/node-services/"+url.PathEscape(in.Node), nil, poll.MinWatchInterval, errorReporter(&s.sectionBase), func(is tuiapi.NodeServices, stale bool) {
+		poll.Watch(ctx, a, "/v1/catalog/node-services/"+url.PathEscape(in.Node), nil, poll.MinWatchInterval, failSectionsFunc(&s.sectionBase), func(is tuiapi.NodeServices, stale bool) {
 			on, have[0] = is, true
 			publish(stale)
 		})
@@ -142,7 +142,7 @@ func (s *nodeDetailSection) set(name string, node *tuiapi.Node, services []*tuia
 	rows := make([]*source.Check, 0, len(checks))
 	for _, j := range checks {
 		c := j.ToRow()
-		s.recordCheckStatus(c, false)
+		s.appendCheckHistory(c, false)
 		if c.Status != api.Maintenance {
 			n.CountCheck(c.Status)
 		}

@@ -42,7 +42,7 @@ func (s *nodesSection) streamTopics(in source.Interest) []Topic {
 	}, s.markFailed}}
 }
 
-func (s *nodesSection) readers(a *poll.Agent, in source.Interest) []reader {
+func (s *nodesSection) readers(a *poll.Agent, in source.Interest) []readLoop {
 	return s.catalogReaders(a, in)
 }
 
@@ -54,11 +54,11 @@ func (s *nodesSection) finishHistoricalState(*source.State) {}
 
 func (s *nodesSection) set(rows []*source.Node, stale bool) {
 	first := s.markReady(stale)
-	s.rows.Replace(rows, func(old, cur *source.Node) { s.handleChange(old, cur, first) })
+	s.rows.Replace(rows, func(old, cur *source.Node) { s.annotateAndEmitEvent(old, cur, first) })
 }
 
 func (s *nodesSection) put(r *source.Node) {
-	s.handleChange(s.rows.Get(r.Name), r, false)
+	s.annotateAndEmitEvent(s.rows.Get(r.Name), r, false)
 	s.rows.Put(r)
 	s.markChanged()
 }
@@ -76,17 +76,17 @@ func (s *nodesSection) setFailures(r *source.Node, failures source.NodeFailures)
 
 func (s *nodesSection) remove(name string) {
 	if old := s.rows.Remove(name); old != nil {
-		s.handleChange(old, nil, false)
+		s.annotateAndEmitEvent(old, nil, false)
 		s.markChanged()
 	}
 }
 
-func (s *nodesSection) handleChange(old, cur *source.Node, first bool) {
+func (s *nodesSection) annotateAndEmitEvent(old, cur *source.Node, initialLoad bool) {
 	if cur != nil && cur != old {
 		cur.NodeFailures = s.failing.FailuresForNode(cur.Name)
 	}
 	switch {
-	case first:
+	case initialLoad:
 	case old == nil:
 		s.AddEvent(source.EventNode, source.Good, cur.Name, "is new in the catalog")
 	case cur == nil:

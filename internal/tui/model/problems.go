@@ -26,7 +26,7 @@ func newProblemsSection(m *Model) section {
 		Status: func(st *source.State) *source.Status { return &st.Problems.Status },
 		Clear:  func(st *source.State) { st.Problems.Rows = nil },
 	}
-	s.changes = undolog.RecordList(&m.undoLog, m.now, &s.rows, undolog.RowSpec[source.Check]{Slice: func(st *source.State) *[]*source.Check { return &st.Problems.Rows }, Equal: sameCheck, DisplayOrder: source.CompareProblems})
+	s.changes = undolog.RecordList(&m.undoLog, m.now, &s.rows, undolog.RowSpec[source.Check]{Slice: func(st *source.State) *[]*source.Check { return &st.Problems.Rows }, Equal: checkRowsEqual, DisplayOrder: source.CompareProblems})
 	m.problems = s
 	return s
 }
@@ -46,7 +46,7 @@ func (s *problemsSection) streamTopics(in source.Interest) []Topic {
 	}, s.markFailed}}
 }
 
-func (s *problemsSection) readers(a *poll.Agent, in source.Interest) []reader {
+func (s *problemsSection) readers(a *poll.Agent, in source.Interest) []readLoop {
 	return s.catalogReaders(a, in)
 }
 
@@ -62,18 +62,18 @@ func (s *problemsSection) finishHistoricalState(st *source.State) {
 
 func (s *problemsSection) set(rows []*source.Check, stale bool) {
 	first := s.markReady(stale)
-	s.recordCheckStatuses(rows, !first)
+	s.appendCheckHistories(rows, !first)
 	s.rows.Replace(rows, func(old, cur *source.Check) {
 		s.failing.Replace(old, cur)
-		s.handleChange(old, cur, first)
+		s.recordCheckTransition(old, cur, first)
 	})
 	s.worst.Replace(s.rows.Rows)
 	s.pruneCheckHistories()
 }
 
 func (s *problemsSection) put(r *source.Check) {
-	s.recordCheckStatus(r, true)
-	s.handleChange(s.rows.Get(checkKey(r)), r, false)
+	s.appendCheckHistory(r, true)
+	s.recordCheckTransition(s.rows.Get(checkKey(r)), r, false)
 	old := s.rows.Put(r)
 	s.worst.Update(old, r)
 	s.failing.Replace(old, r)
@@ -82,15 +82,15 @@ func (s *problemsSection) put(r *source.Check) {
 
 func (s *problemsSection) remove(key string) {
 	if old := s.rows.Remove(key); old != nil {
-		s.handleChange(old, nil, false)
+		s.recordCheckTransition(old, nil, false)
 		s.worst.Update(old, nil)
 		s.failing.Replace(old, nil)
 		s.markChanged()
 	}
 }
 
-func (s *problemsSection) handleChange(old, cur *source.Check, first bool) {
-	if first {
+func (s *problemsSection) recordCheckTransition(old, cur *source.Check, initialLoad bool) {
+	if initialLoad {
 		return
 	}
 	switch {
@@ -100,7 +100,7 @@ func (s *problemsSection) handleChange(old, cur *source.Check, first bool) {
 		recovered := *old
 		recovered.Status, recovered.Output, recovered.Reason = api.Passing, "", ""
 		if h := s.histories[checkKey(old)]; h == nil || h.Entries[len(h.Entries)-1].Status != api.Passing {
-			s.recordCheckStatus(&recovered, true)
+			s.appendCheckHistory(&recovered, true)
 		} else {
 			recovered.History = h
 		}

@@ -62,18 +62,18 @@ func (s *Raft) streamTopics(source.Interest) []Topic {
 
 // readers polls the data without an index: the servers and autopilot health. With a stream, it polls often only while
 // they are visible, and otherwise infrequently, to detect failing servers.
-func (s *Raft) readers(a *poll.Agent, in source.Interest) []reader {
+func (s *Raft) readers(a *poll.Agent, in source.Interest) []readLoop {
 	switch {
 	case !a.Streaming:
-		return []reader{{"raft", func(ctx context.Context) { s.pollRaft(ctx, a, raftPollInterval) }}}
+		return []readLoop{{"raft", func(ctx context.Context) { s.pollRaft(ctx, a, raftPollInterval) }}}
 	case in.Sections&source.SectionPeers == 0:
-		return []reader{{"raft, now and then", func(ctx context.Context) {
+		return []readLoop{{"raft, now and then", func(ctx context.Context) {
 			if poll.Sleep(ctx, poll.ErrorDelay) {
 				s.pollRaft(ctx, a, raftIdleInterval)
 			}
 		}}}
 	}
-	return []reader{{"raft", func(ctx context.Context) {
+	return []readLoop{{"raft", func(ctx context.Context) {
 		if a.WaitForInitialRows(ctx) {
 			s.pollRaft(ctx, a, raftPollInterval)
 		}
@@ -84,14 +84,14 @@ func (s *Raft) readers(a *poll.Agent, in source.Interest) []reader {
 func (s *Raft) pollRaft(ctx context.Context, a *poll.Agent, interval time.Duration) {
 	a.Spawn(func() { s.pollAutopilot(ctx, a, interval) })
 	var settings struct{ MinQuorum int }
-	if _, err := a.Get(ctx, "/v1/operator/autopilot/configuration", staleQuery(), &settings); err == nil {
+	if _, err := a.Get(ctx, "/v1/operator/autopilot/configuration", staleReadParams(), &settings); err == nil {
 		a.Update(func() { s.minQuorum = settings.MinQuorum })
 	}
 	responders := 0
 	for {
-		took, err := s.readRaftState(ctx, a, &responders)
+		took, err := s.refreshRaftState(ctx, a, &responders)
 		if err != nil {
-			a.HandleError(ctx, err, errorReporter(&s.sectionBase))
+			a.HandleError(ctx, err, failSectionsFunc(&s.sectionBase))
 		}
 		if !poll.Sleep(ctx, poll.NextInterval(interval, took)) {
 			return
@@ -99,9 +99,9 @@ func (s *Raft) pollRaft(ctx context.Context, a *poll.Agent, interval time.Durati
 	}
 }
 
-// staleQuery returns the query parameters for a read that any server can serve. Without a leader, other reads block for
+// staleReadParams returns the query parameters for a read that any server can serve. Without a leader, other reads block for
 // seconds.
-func staleQuery() url.Values { return url.Values{"stale": {""}} }
+func staleReadParams() url.Values { return url.Values{"stale": {""}} }
 
 func (s *Raft) buildState(st, _ *source.State) {
 	st.Cluster = s.cluster
@@ -110,12 +110,12 @@ func (s *Raft) buildState(st, _ *source.State) {
 
 func (s *Raft) finishHistoricalState(*source.State) {}
 
-// readServers reads the Raft configuration from any server, which queries the others for their log indexes. responders
+// readRaftServers reads the Raft configuration from any server, which queries the others for their log indexes. responders
 // is the number of servers that reported one last time.
-func readServers(ctx context.Context, a *poll.Agent, responders *int) ([]*health.Server, time.Duration, error) {
+func readRaftServers(ctx context.Context, a *poll.Agent, responders *int) ([]*health.Server, time.Duration, error) {
 	for before := *responders; ; before = 0 {
 		var raft struct{ Servers []*health.Server }
-		meta, err := a.Get(ctx, "/v1/operator/raft/configuration", staleQuery(), &raft)
+		meta, err := a.Get(ctx, "/v1/operator/raft/configuration", staleReadParams(), &raft)
 		*responders = 0
 		for _, p := range raft.Servers {
 			if p.LastIndex > 0 {
@@ -129,8 +129,8 @@ func readServers(ctx context.Context, a *poll.Agent, responders *int) ([]*health
 	}
 }
 
-func (s *Raft) readRaftState(ctx context.Context, a *poll.Agent, responders *int) (time.Duration, error) {
-	servers, took, err := readServers(ctx, a, responders)
+func (s *Raft) refreshRaftState(ctx context.Context, a *poll.Agent, responders *int) (time.Duration, error) {
+	servers, took, err := readRaftServers(ctx, a, responders)
 	if err != nil {
 		return took, err
 	}
@@ -145,7 +145,7 @@ func (s *Raft) readRaftState(ctx context.Context, a *poll.Agent, responders *int
 		c := source.Cluster{}
 		for _, j := range servers {
 			p := &source.Peer{ID: j.ID, Name: j.Node, Address: j.Address, Voter: j.Voter, Leader: j.Leader, Match: j.LastIndex}
-			p.Serf, p.Version = s.members.stateAndVersion(j.Node)
+			p.Serf, p.Version = s.members.gossipStatusAndBuild(j.Node)
 			c.Peers = append(c.Peers, p)
 			if j.Leader {
 				c.Leader, c.LeaderName, c.LeaderAddr = j.ID, j.Node, j.Address
@@ -245,11 +245,11 @@ func (s *Raft) set(c source.Cluster, stale bool) {
 			s.AddEvent(source.EventRaft, source.Warn, "leader", text)
 		}
 	}
-	s.reportPeerChanges(old.Peers, c.Peers, first)
+	s.emitPeerEvents(old.Peers, c.Peers, first)
 	c.AutopilotRead = s.autopilotRead
 	c.Voting = s.evaluateVoters(old.Voting)
 	c.OrderPeers()
-	s.recordChange(&old, &c)
+	s.recordChangeForUndo(&old, &c)
 	s.cluster = c
 }
 
@@ -281,13 +281,13 @@ func (s *Raft) reevaluateVoters() {
 	}
 	c.Peers = clonePeers(c.Peers)
 	c.OrderPeers()
-	s.recordChange(&s.cluster, &c)
+	s.recordChangeForUndo(&s.cluster, &c)
 	s.cluster = c
 	s.markChanged()
 }
 
-func (s *Raft) reportPeerChanges(old, cur []*source.Peer, first bool) {
-	if first || len(old) == 0 || len(cur) == 0 {
+func (s *Raft) emitPeerEvents(old, cur []*source.Peer, initialLoad bool) {
+	if initialLoad || len(old) == 0 || len(cur) == 0 {
 		return
 	}
 	has := func(all []*source.Peer, id string) *source.Peer {
@@ -314,8 +314,8 @@ func (s *Raft) reportPeerChanges(old, cur []*source.Peer, first bool) {
 	}
 }
 
-// recordChange adds a change to the undo log, unless only counters have changed since a recent entry.
-func (s *Raft) recordChange(old, cur *source.Cluster) {
+// recordChangeForUndo adds a change to the undo log, unless only counters have changed since a recent entry.
+func (s *Raft) recordChangeForUndo(old, cur *source.Cluster) {
 	at := s.now()
 	same := old.Leader == cur.Leader && old.Voting == cur.Voting && old.LeaderAddr == cur.LeaderAddr && slices.EqualFunc(old.Peers, cur.Peers, func(a, b *source.Peer) bool {
 		return a.ID == b.ID && a.Voter == b.Voter && a.Healthy == b.Healthy && a.Known == b.Known && a.Ended == b.Ended
@@ -360,7 +360,7 @@ func (s *Raft) applyStreamRow(r *api.Raft) {
 		p := known[j.ID]
 		if p == nil {
 			p = &source.Peer{ID: j.ID}
-			p.Serf, p.Version = s.members.stateAndVersion(j.Node)
+			p.Serf, p.Version = s.members.gossipStatusAndBuild(j.Node)
 		}
 		p.Name, p.Address, p.Voter, p.Leader, p.Gap = j.Node, j.Address, j.Voter, j.Leader, 0
 		if p.Leader {

@@ -113,16 +113,16 @@ func (r *historyRewinder) instanceHealth(t checkTarget) string {
 	return worst
 }
 
-func (r *historyRewinder) undoChange(i int, c *tuiapi.Change) {
+func (r *historyRewinder) undoChange(changeIndex int, c *tuiapi.Change) {
 	switch c.Kind {
 	case tuiapi.HealthChange:
-		r.undoHealthChange(i, c)
+		r.undoHealthChange(changeIndex, c)
 	case tuiapi.ServiceChange:
 		r.undoInstanceChange(c)
 	case tuiapi.MemberChange:
-		r.undoMemberChange(i, c)
+		r.undoMemberChange(changeIndex, c)
 	case tuiapi.LeaderChange, tuiapi.ConfigurationChange:
-		r.undoServerChange(i, c)
+		r.undoRaftChange(changeIndex, c)
 	}
 }
 
@@ -143,7 +143,7 @@ func rewindRow[R any](r *historyRewinder, at time.Time, rows map[string]*R, key 
 	}
 }
 
-func (r *historyRewinder) undoHealthChange(i int, c *tuiapi.Change) {
+func (r *historyRewinder) undoHealthChange(changeIndex int, c *tuiapi.Change) {
 	t := checkTarget{c.Node, c.ServiceID}
 	affected := []checkTarget{t}
 	services := map[string]string{c.ServiceID: c.Service}
@@ -167,11 +167,11 @@ func (r *historyRewinder) undoHealthChange(i int, c *tuiapi.Change) {
 	key := source.CheckKey(c.Node, c.Check)
 	var row *source.Check
 	if c.Before != "" && c.Before != api.Passing {
-		row = r.history.checkBeforeChange(i, r.checks[key], c.Before)
-		row.Index = r.indexCeiling - uint64(len(r.history.changes)-i)
+		row = r.history.checkBeforeChange(changeIndex, r.checks[key], c.Before)
+		row.Index = r.indexCeiling - uint64(len(r.history.changes)-changeIndex)
 	}
 	rewindRow(r, c.Time, r.checks, key, row)
-	r.updateNodeCheckCounts(c, status)
+	r.rewindNodeCheckCounts(c, status)
 
 	changed := map[string]*source.Service{}
 	for k, a := range affected {
@@ -200,28 +200,28 @@ func (r *historyRewinder) undoHealthChange(i int, c *tuiapi.Change) {
 }
 
 // addInstanceCount adds n to the service's count for status.
-func addInstanceCount(s *source.Service, status string, n int) {
+func addInstanceCount(s *source.Service, status string, delta int) {
 	switch status {
 	case api.Critical:
-		s.Critical = max(0, s.Critical+n)
+		s.Critical = max(0, s.Critical+delta)
 	case api.Warning:
-		s.Warning = max(0, s.Warning+n)
+		s.Warning = max(0, s.Warning+delta)
 	case api.Maintenance:
-		s.Maintenance = max(0, s.Maintenance+n)
+		s.Maintenance = max(0, s.Maintenance+delta)
 	default:
-		s.Passing = max(0, s.Passing+n)
+		s.Passing = max(0, s.Passing+delta)
 	}
 }
 
-// updateNodeCheckCounts updates a node's counts after a check has been reverted from status to c.Before.
-func (r *historyRewinder) updateNodeCheckCounts(c *tuiapi.Change, status string) {
+// rewindNodeCheckCounts updates a node's counts after a check has been reverted from status to c.Before.
+func (r *historyRewinder) rewindNodeCheckCounts(c *tuiapi.Change, undoneStatus string) {
 	cur := r.nodes[c.Node]
 	if cur == nil {
 		return
 	}
 	was := *cur
-	add := func(status string, n int) {
-		switch status {
+	add := func(undoneStatus string, n int) {
+		switch undoneStatus {
 		case api.Critical:
 			was.Critical = max(0, was.Critical+n)
 		case api.Warning:
@@ -236,7 +236,7 @@ func (r *historyRewinder) updateNodeCheckCounts(c *tuiapi.Change, status string)
 			was.MaintenanceReason = row.Output
 		}
 	} else {
-		add(status, -1)
+		add(undoneStatus, -1)
 		add(c.Before, +1)
 	}
 	rewindRow(r, c.Time, r.nodes, c.Node, &was)
@@ -269,7 +269,7 @@ func (r *historyRewinder) undoInstanceChange(c *tuiapi.Change) {
 	}
 }
 
-func (r *historyRewinder) undoMemberChange(i int, c *tuiapi.Change) {
+func (r *historyRewinder) undoMemberChange(changeIndex int, c *tuiapi.Change) {
 	var row *source.Member
 	if c.Before != "" {
 		row = &source.Member{Name: c.Node, RTT: -1}
@@ -277,25 +277,25 @@ func (r *historyRewinder) undoMemberChange(i int, c *tuiapi.Change) {
 			*row = *cur
 		}
 		row.State, row.Since = c.Before, time.Time{}
-		if at, exact := r.history.lastChangeTime(i, c.Kind, c.Node); exact {
+		if at, exact := r.history.lastChangeTime(changeIndex, c.Kind, c.Node); exact {
 			row.Since = at
 		}
 	}
 	rewindRow(r, c.Time, r.members, c.Node, row)
 	check := toSerfHealthChange(*c)
-	r.undoHealthChange(i, &check)
+	r.undoHealthChange(changeIndex, &check)
 	k := slices.IndexFunc(r.cluster.Peers, func(p *source.Peer) bool { return p.Name == c.Node })
 	if k < 0 {
 		return
 	}
-	r.replaceCluster(c.Time, func(was *source.Cluster) {
+	r.rewindClusterRow(c.Time, func(was *source.Cluster) {
 		p := was.Peers[k]
 		p.Serf, p.Known, p.Healthy = c.Before, false, false // autopilot health is not recorded
 	})
 }
 
-// replaceCluster records a change to the servers. change may modify the copy it receives, including its peers.
-func (r *historyRewinder) replaceCluster(at time.Time, change func(was *source.Cluster)) {
+// rewindClusterRow records a change to the servers. change may modify the copy it receives, including its peers.
+func (r *historyRewinder) rewindClusterRow(at time.Time, change func(was *source.Cluster)) {
 	was := *r.cluster
 	was.Peers = make([]*source.Peer, len(r.cluster.Peers))
 	for i, p := range r.cluster.Peers {
@@ -307,13 +307,13 @@ func (r *historyRewinder) replaceCluster(at time.Time, change func(was *source.C
 	r.cluster = &was
 }
 
-func (r *historyRewinder) undoServerChange(i int, c *tuiapi.Change) {
-	r.replaceCluster(c.Time, func(was *source.Cluster) {
+func (r *historyRewinder) undoRaftChange(changeIndex int, c *tuiapi.Change) {
+	r.rewindClusterRow(c.Time, func(was *source.Cluster) {
 		if c.Kind == tuiapi.LeaderChange {
 			was.Leader, was.LeaderName, was.LeaderAddr, was.LeaderSince = "", "", "", time.Time{}
 			if c.Before != "" {
 				was.LeaderName = c.Node
-				was.LeaderSince, was.Elected = r.history.lastChangeTime(i, c.Kind, c.Node)
+				was.LeaderSince, was.Elected = r.history.lastChangeTime(changeIndex, c.Kind, c.Node)
 			}
 			for _, p := range was.Peers {
 				p.Leader = p.Name != "" && p.Name == was.LeaderName

@@ -21,7 +21,7 @@ type section interface {
 	// lock.
 	streamTopics(source.Interest) []Topic
 	// readers returns the readers for data that the change stream does not provide.
-	readers(*poll.Agent, source.Interest) []reader
+	readers(*poll.Agent, source.Interest) []readLoop
 	// buildState adds the section to a State. last is the previous State, or nil.
 	buildState(s, last *source.State)
 	// finishHistoricalState completes a State after changes have been undone: it updates counts and removes data that
@@ -67,20 +67,20 @@ type sectionBase struct {
 	recorded       *undolog.Section // nil for sections that are not recorded
 }
 
-func (p *sectionBase) base() *sectionBase                            { return p }
-func (p *sectionBase) applyInterest(source.Interest)                 {}
-func (p *sectionBase) streamTopics(source.Interest) []Topic          { return nil }
-func (p *sectionBase) readers(*poll.Agent, source.Interest) []reader { return nil }
+func (p *sectionBase) base() *sectionBase                              { return p }
+func (p *sectionBase) applyInterest(source.Interest)                   {}
+func (p *sectionBase) streamTopics(source.Interest) []Topic            { return nil }
+func (p *sectionBase) readers(*poll.Agent, source.Interest) []readLoop { return nil }
 
 // markChanged increments the version.
 func (p *sectionBase) markChanged() {
 	p.Version++
 	p.status.Version = p.Version
-	p.recordStatus()
+	p.recordStatusForUndo()
 }
 
-// recordStatus records a change of the section's status.
-func (p *sectionBase) recordStatus() {
+// recordStatusForUndo records a change of the section's status.
+func (p *sectionBase) recordStatusForUndo() {
 	st, recorded := &p.status, &p.recordedStatus
 	if st.Phase == recorded.Phase && st.Problem == recorded.Problem && st.Stale == recorded.Stale && st.At.IsZero() == recorded.At.IsZero() {
 		return
@@ -94,20 +94,20 @@ func (p *sectionBase) recordStatus() {
 // markReady records a successful read. It returns true for the first read since the section became visible or the
 // connection was established, whose differences are not reported as events. If the section is no longer visible, it
 // keeps the data and remains idle.
-func (p *sectionBase) markReady(stale bool) (first bool) {
+func (p *sectionBase) markReady(stale bool) (initialLoad bool) {
 	st := &p.status
 	if st.Phase != source.Idle {
 		st.Phase = source.Ready
 	}
 	st.Problem, st.Stale, st.At = nil, stale, p.now()
-	first = !p.readSinceVisible || !p.readSinceConnect
+	initialLoad = !p.readSinceVisible || !p.readSinceConnect
 	p.readSinceVisible, p.readSinceConnect = true, true
 	p.markChanged()
-	return first
+	return initialLoad
 }
 
-// isCurrent reports whether the last read since the section became visible and the connection was established succeeded.
-func (p *sectionBase) isCurrent() bool {
+// lastReadSucceeded reports whether the last read since the section became visible and the connection was established succeeded.
+func (p *sectionBase) lastReadSucceeded() bool {
 	return p.readSinceVisible && p.readSinceConnect && p.status.Phase == source.Ready
 }
 
@@ -145,15 +145,15 @@ func (p *sectionBase) setVisible(visible bool) {
 	p.markChanged()
 }
 
-// resetStatus resets the status before the section switches to another object.
-func (p *sectionBase) resetStatus() {
+// resetLoadStatus resets the status before the section switches to another object.
+func (p *sectionBase) resetLoadStatus() {
 	p.status = source.Status{}
 	p.readSinceVisible = false
 	p.markChanged()
 }
 
-// reader reads data repeatedly until ctx is canceled. At most one reader per name is running.
-type reader struct {
+// readLoop reads data repeatedly until ctx is canceled. At most one reader per name is running.
+type readLoop struct {
 	name string
 	Run  func(ctx context.Context)
 }
@@ -204,7 +204,7 @@ func (t *listReceiver[R]) Replace(keys []string, rows []any) {
 	all := make([]*R, 0, len(rows))
 	for i, row := range rows {
 		if r, ok := row.(*R); ok {
-			t.storeKey(keys[i], r)
+			t.mapStreamKey(keys[i], r)
 			all = append(all, r)
 		}
 	}
@@ -213,7 +213,7 @@ func (t *listReceiver[R]) Replace(keys []string, rows []any) {
 
 func (t *listReceiver[R]) Put(key string, row any) {
 	if r, ok := row.(*R); ok {
-		t.storeKey(key, r)
+		t.mapStreamKey(key, r)
 		t.put(r)
 	}
 }
@@ -225,21 +225,21 @@ func (t *listReceiver[R]) Remove(key string) {
 	}
 }
 
-// storeKey maps a row's stream key to its list key. If they are equal, both share one string.
-func (t *listReceiver[R]) storeKey(key string, r *R) {
+// mapStreamKey maps a row's stream key to its list key. If they are equal, both share one string.
+func (t *listReceiver[R]) mapStreamKey(streamKey string, r *R) {
 	if t.keys == nil {
 		t.keys = map[string]string{}
 	}
 	listed := t.key(r)
-	if listed == key {
-		key = listed
+	if listed == streamKey {
+		streamKey = listed
 	}
-	t.keys[key] = listed
+	t.keys[streamKey] = listed
 }
 
 // Readers returns the readers for an interest, by name.
-func (m *Model) Readers(a *poll.Agent, in source.Interest) map[string]reader {
-	all := map[string]reader{}
+func (m *Model) Readers(a *poll.Agent, in source.Interest) map[string]readLoop {
+	all := map[string]readLoop{}
 	for _, s := range m.sections {
 		for _, r := range s.readers(a, in) {
 			all[r.name] = r
@@ -261,8 +261,8 @@ func (m *Model) Topics(in source.Interest) []Topic {
 // SameTopic reports whether two topics have the same name.
 func SameTopic(a, b Topic) bool { return a.Name == b.Name }
 
-// errorReporter returns a function that marks sections as failed or unsupported.
-func errorReporter(sections ...*sectionBase) func(*source.Problem) {
+// failSectionsFunc returns a function that marks sections as failed or unsupported.
+func failSectionsFunc(sections ...*sectionBase) func(*source.Problem) {
 	return func(p *source.Problem) {
 		for _, in := range sections {
 			if p.IsUnknownPath() {

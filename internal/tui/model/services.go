@@ -49,7 +49,7 @@ func (s *servicesSection) streamTopics(in source.Interest) []Topic {
 	}, s.markFailed}}
 }
 
-func (s *servicesSection) readers(a *poll.Agent, in source.Interest) []reader {
+func (s *servicesSection) readers(a *poll.Agent, in source.Interest) []readLoop {
 	return s.catalogReaders(a, in)
 }
 
@@ -81,17 +81,17 @@ func (s *servicesSection) finishHistoricalState(st *source.State) {
 
 func (s *servicesSection) set(rows []*source.Service, stale bool) {
 	first := s.markReady(stale)
-	s.rows.Replace(rows, func(old, cur *source.Service) { s.handleChange(old, cur, first) })
+	s.rows.Replace(rows, func(old, cur *source.Service) { s.updateTotalsAndEmitEvent(old, cur, first) })
 }
 
 func (s *servicesSection) put(r *source.Service) {
-	s.handleChange(s.rows.Get(r.Name), r, false)
+	s.updateTotalsAndEmitEvent(s.rows.Get(r.Name), r, false)
 	s.rows.Put(r)
 	s.markChanged()
 }
 
-// setWorst replaces a row by one with another worst check, because published rows are not modified.
-func (s *servicesSection) setWorst(r *source.Service, c *source.Check) {
+// setWorstCheck replaces a row by one with another worst check, because published rows are not modified.
+func (s *servicesSection) setWorstCheck(r *source.Service, c *source.Check) {
 	if r.Worst == c {
 		return
 	}
@@ -103,14 +103,14 @@ func (s *servicesSection) setWorst(r *source.Service, c *source.Check) {
 
 func (s *servicesSection) remove(name string) {
 	if old := s.rows.Remove(name); old != nil {
-		s.handleChange(old, nil, false)
+		s.updateTotalsAndEmitEvent(old, nil, false)
 		s.markChanged()
 	}
 }
 
-// handleChange updates the totals and reports added and removed instances. Health changes are reported by
+// updateTotalsAndEmitEvent updates the totals and reports added and removed instances. Health changes are reported by
 // problemsSection, which also knows the reason.
-func (s *servicesSection) handleChange(old, cur *source.Service, first bool) {
+func (s *servicesSection) updateTotalsAndEmitEvent(old, cur *source.Service, initialLoad bool) {
 	if old != nil {
 		s.health[old.Health()]--
 	}
@@ -120,8 +120,8 @@ func (s *servicesSection) handleChange(old, cur *source.Service, first bool) {
 		}
 		s.health[cur.Health()]++
 	}
-	s.updateDown(old, cur)
-	if first {
+	s.updateDownServices(old, cur)
+	if initialLoad {
 		s.addToOutageSummary(old, cur)
 		return
 	}
@@ -135,8 +135,8 @@ func (s *servicesSection) handleChange(old, cur *source.Service, first bool) {
 	}
 }
 
-// updateDown updates the names of services without a healthy instance.
-func (s *servicesSection) updateDown(old, cur *source.Service) {
+// updateDownServices updates the names of services without a healthy instance.
+func (s *servicesSection) updateDownServices(old, cur *source.Service) {
 	was, is := old != nil && old.IsDown(), cur != nil && cur.IsDown()
 	if was == is {
 		return

@@ -28,18 +28,18 @@ func (s *sessionsSection) applyInterest(in source.Interest) {
 	if path != "" && path != s.path {
 		s.path = path
 		s.rows.Reset()
-		s.resetStatus()
+		s.resetLoadStatus()
 	}
 	s.setVisible(path != "")
 }
 
-func (s *sessionsSection) readers(a *poll.Agent, in source.Interest) []reader {
+func (s *sessionsSection) readers(a *poll.Agent, in source.Interest) []readLoop {
 	path := api.SessionsPath(in)
 	if path == "" {
 		return nil
 	}
-	return []reader{{path, func(ctx context.Context) {
-		poll.Watch(ctx, a, path, url.Values{"locks": {""}}, poll.MinWatchInterval, errorReporter(&s.sectionBase), func(all []*api.Session, stale bool) {
+	return []readLoop{{path, func(ctx context.Context) {
+		poll.Watch(ctx, a, path, url.Values{"locks": {""}}, poll.MinWatchInterval, failSectionsFunc(&s.sectionBase), func(all []*api.Session, stale bool) {
 			if s.path != path {
 				return
 			}

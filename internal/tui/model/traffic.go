@@ -23,13 +23,13 @@ func newTrafficSection(m *Model) section {
 	return s
 }
 
-func (s *trafficSection) readers(a *poll.Agent, _ source.Interest) []reader {
-	return []reader{{"traffic", func(ctx context.Context) { s.sampleLoop(ctx, a) }}}
+func (s *trafficSection) readers(a *poll.Agent, _ source.Interest) []readLoop {
+	return []readLoop{{"traffic", func(ctx context.Context) { s.sampleRaftRates(ctx, a) }}}
 }
 
-// sampleLoop adds one sample per second. Only the first triggers a notification, because the dashboard redraws every
+// sampleRaftRates adds one sample per second. Only the first triggers a notification, because the dashboard redraws every
 // second anyway.
-func (s *trafficSection) sampleLoop(ctx context.Context, a *poll.Agent) {
+func (s *trafficSection) sampleRaftRates(ctx context.Context, a *poll.Agent) {
 	var last uint64
 	var elections int
 	for first := true; ; first = false {

@@ -18,7 +18,7 @@ func (m *Model) updateWorstChecks() {
 		switch g.Kind {
 		case groupServiceChecks:
 			if r := m.services.rows.Get(g.Name); r != nil {
-				m.services.setWorst(r, f.WorstForService(r))
+				m.services.setWorstCheck(r, f.WorstForService(r))
 			}
 		case groupAllNodeChecks:
 			if r := m.nodes.rows.Get(g.Name); r != nil {
@@ -31,7 +31,7 @@ func (m *Model) updateWorstChecks() {
 	if nodes {
 		for _, r := range m.services.rows.View() {
 			if r.FailingNode != "" && f.Changed[checkGroup{Kind: groupOwnNodeChecks, Name: r.FailingNode}] {
-				m.services.setWorst(r, f.WorstForService(r))
+				m.services.setWorstCheck(r, f.WorstForService(r))
 			}
 		}
 	}

@@ -99,21 +99,21 @@ func (o Object) FieldValue(field, key string) string {
 	return ""
 }
 
-func serviceField(r *source.Service, field, key string) string {
+func serviceField(r *source.Service, field, tagKey string) string {
 	return lookupPair(field, "Service", r.Name, "Health", r.Health(), "Kind", r.Kind, "Instances", strconv.Itoa(r.Instances), "Passing", strconv.Itoa(r.Passing),
-		"Warning", strconv.Itoa(r.Warning), "Critical", strconv.Itoa(r.Critical), "Tags", strings.Join(r.Tags, ","), "Tag", tagValue(r.Tags, key))
+		"Warning", strconv.Itoa(r.Warning), "Critical", strconv.Itoa(r.Critical), "Tags", strings.Join(r.Tags, ","), "Tag", tagValue(r.Tags, tagKey))
 }
 
-func instanceField(r *source.Instance, field, key string) string {
+func instanceField(r *source.Instance, field, tagOrMetaKey string) string {
 	return lookupPair(field, "Service", r.Service, "ID", r.ID, "Node", r.Node, "NodeAddress", r.NodeAddress, "Address", r.Address, "Port", strconv.Itoa(r.Port),
-		"Health", r.Health, "Tags", strings.Join(r.Tags, ","), "Tag", tagValue(r.Tags, key), "Meta", r.Meta[key])
+		"Health", r.Health, "Tags", strings.Join(r.Tags, ","), "Tag", tagValue(r.Tags, tagOrMetaKey), "Meta", r.Meta[tagOrMetaKey])
 }
 
 // lookupPair returns the value for a name from alternating names and values.
-func lookupPair(name string, pairs ...string) string {
-	for i := 0; i < len(pairs); i += 2 {
-		if pairs[i] == name {
-			return pairs[i+1]
+func lookupPair(name string, namesAndValues ...string) string {
+	for i := 0; i < len(namesAndValues); i += 2 {
+		if namesAndValues[i] == name {
+			return namesAndValues[i+1]
 		}
 	}
 	return ""

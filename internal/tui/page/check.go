@@ -87,8 +87,8 @@ func FormatStatusHistory(env *Env, c *source.Check) string {
 	return format.HistorySparkline(&env.Theme.Glyphs, c, sparklineLength) + " (" + format.Plural(c.History.Flaps, "change") + ")"
 }
 
-// entryReason returns the short reason of an entry in a check's history.
-func entryReason(e *source.HistoryEntry) string {
+// checkHistoryReason returns the short reason of an entry in a check's history.
+func checkHistoryReason(e *source.HistoryEntry) string {
 	if e.Status == api.Passing {
 		return format.FirstLine(e.Output)
 	}
@@ -180,8 +180,8 @@ func DescribeCheckHistory(env *Env, c *source.Check, d *Details) {
 	th, end := env.Theme, env.Now
 	for i := len(all) - 1; i >= 0; i-- {
 		e := &all[i]
-		reasonText := entryReason(e)
-		if i > 0 && all[i-1].Status == e.Status && entryReason(&all[i-1]) == reasonText {
+		reasonText := checkHistoryReason(e)
+		if i > 0 && all[i-1].Status == e.Status && checkHistoryReason(&all[i-1]) == reasonText {
 			continue
 		}
 		level := format.StatusLevel(e.Status)

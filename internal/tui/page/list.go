@@ -202,18 +202,18 @@ func HealthColumn[T any](title string, health func(*T) string) ui.Column[T] {
 }
 
 // CountColumn returns a column for a number that may be unknown.
-func CountColumn[T any](title string, drop int, l ui.Level, n func(*T) (int, bool)) ui.Column[T] {
-	return ui.Column[T]{Title: title, Drop: drop, Right: true,
+func CountColumn[T any](title string, dropOrder int, l ui.Level, count func(*T) (int, bool)) ui.Column[T] {
+	return ui.Column[T]{Title: title, Drop: dropOrder, Right: true,
 		Cell: func(r *T) ui.Cell {
-			v, known := n(r)
+			v, known := count(r)
 			if !known {
 				return ui.Cell{Text: "-", Level: ui.Faint}
 			}
 			return format.CountCell(v, l)
 		},
 		Compare: func(a, b *T) int {
-			x, _ := n(a)
-			y, _ := n(b)
+			x, _ := count(a)
+			y, _ := count(b)
 			return cmp.Compare(x, y)
 		}}
 }

@@ -25,12 +25,12 @@ func ClusterSummary(s *source.State, now time.Time) []Note {
 	if !quorum {
 		notes = append(notes, ServerNote(&s.Cluster))
 	}
-	add(serviceNote(s))
+	add(serviceHealthNote(s))
 	if quorum {
 		add(leaderNote(s, now))
 		add(ServerNote(&s.Cluster), v != nil && v.Voters > 0)
 	}
-	add(nodeNote(s))
+	add(gossipMembersNote(s))
 	if n := len(s.Health.Maintenance); n > 0 {
 		notes = append(notes, NewNote(ui.Maintenance, strconv.Itoa(n)+" in maintenance"))
 	}
@@ -59,8 +59,8 @@ func uiLevelForHealth(l health.Level) ui.Level {
 	}[l]
 }
 
-// serviceNote describes the services, or else the failing checks.
-func serviceNote(s *source.State) (n Note, known bool) {
+// serviceHealthNote describes the services, or else the failing checks.
+func serviceHealthNote(s *source.State) (n Note, known bool) {
 	h, st := &s.Health, &s.Problems.Status
 	if st.At.IsZero() || st.Phase == source.Failed || s.Gaps.Pending && h.Level() == health.OK {
 		return n, false
@@ -113,8 +113,8 @@ func ServerNote(c *source.Cluster) Note {
 	return NewNote(l, v.String())
 }
 
-// nodeNote describes the members of the gossip pool. A client in maintenance is allowed to be down.
-func nodeNote(s *source.State) (n Note, known bool) {
+// gossipMembersNote describes the members of the gossip pool. A client in maintenance is allowed to be down.
+func gossipMembersNote(s *source.State) (n Note, known bool) {
 	failed, name := 0, ""
 	if s.Members.Failed > 0 {
 		for _, r := range s.Members.LAN {

@@ -15,7 +15,7 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/shellquote"
 )
 
-func checkID(c *source.Check) string { return c.Node + "/" + c.ID }
+func checkRowID(c *source.Check) string { return c.Node + "/" + c.ID }
 
 // checkColumns returns the columns for an instance's checks.
 func checkColumns() []ui.Column[source.Check] {
@@ -49,12 +49,12 @@ type instancePage struct {
 	instance          *source.Instance // nil if it is unknown or was deleted
 }
 
-func newInstance(service, node, id string) *instancePage {
+func newInstancePage(service, node, id string) *instancePage {
 	p := &instancePage{service: service, node: node, id: id}
 	p.Subject = page.NewSubject("checks of "+id, "An instance without checks counts as passing.", `service:read on "`+service+`"`)
 	p.Details = page.DescribeCheck
 	p.IsProblem = func(c *source.Check) bool { return c.Status != api.Passing }
-	p.Table = ui.NewTable(checkID, checkColumns()...)
+	p.Table = ui.NewTable(checkRowID, checkColumns()...)
 	return p
 }
 
@@ -97,7 +97,7 @@ func (p *instancePage) Data(*page.Env) any {
 	return p.instance
 }
 
-func (p *instancePage) sectionStatus(s *source.State) source.Status {
+func (p *instancePage) loadStatus(s *source.State) source.Status {
 	if s.Service.Name != p.service {
 		return source.Status{Phase: source.Loading}
 	}
@@ -127,7 +127,7 @@ func formatMeta(m map[string]string) string {
 }
 
 func (p *instancePage) View(env *page.Env, width, height int) []string {
-	st := p.sectionStatus(env.State)
+	st := p.loadStatus(env.State)
 	if p.instance == nil && st.Phase == source.Ready {
 		return format.LimitLines(page.DrawNotes(env.Theme, []page.Note{page.NewNote(ui.Warning, "The instance "+p.id+" of "+p.service+" on "+p.node+" no longer exists."),
 			page.NewNote(ui.Faint, env.Keys.Key(ui.Back)+" goes back; should it be registered again, it shows here.")}, width), height)
@@ -140,8 +140,8 @@ func (p *instancePage) View(env *page.Env, width, height int) []string {
 }
 
 func (p *instancePage) Sheet(env *page.Env) page.Sheet {
-	s := p.SheetWithStatus(env, p.sectionStatus(env.State), format.PlainFacts(p.factPairs()...))
-	if p.instance == nil && p.sectionStatus(env.State).Phase == source.Ready {
+	s := p.SheetWithStatus(env, p.loadStatus(env.State), format.PlainFacts(p.factPairs()...))
+	if p.instance == nil && p.loadStatus(env.State).Phase == source.Ready {
 		s.Note = "The instance no longer exists."
 	}
 	return s
@@ -175,7 +175,7 @@ func (p *instancePage) Do(env *page.Env, a ui.Action) page.Effect {
 	}
 	switch a {
 	case ui.Open:
-		return page.Effect{Open: newCheck(p.service, "", c)}
+		return page.Effect{Open: newCheckPage(p.service, "", c)}
 	case ui.CopyValue:
 		return page.Effect{Copy: c.Output, CopyLabel: "output of " + cmp.Or(c.Name, c.ID)}
 	default:
@@ -195,8 +195,8 @@ type checkPage struct {
 	y             int
 }
 
-// newCheck returns the page for a check. It looks up the check in service or, if that is empty, on node.
-func newCheck(service, node string, c *source.Check) *checkPage {
+// newCheckPage returns the page for a check. It looks up the check in service or, if that is empty, on node.
+func newCheckPage(service, node string, c *source.Check) *checkPage {
 	return &checkPage{viewer: ui.NewViewer("", true), service: service, node: node, id: c.ID, checkNode: c.Node, check: c, lastKnown: c}
 }
 

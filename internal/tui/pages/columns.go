@@ -38,12 +38,12 @@ var configurableLists = []struct {
 	name, kind string
 	table      func() columnEditor
 }{
-	{"services", "service", func() columnEditor { return newServices().Table }},
-	{"instances", "instance", func() columnEditor { return newService("").Table }},
-	{"nodes", "node", func() columnEditor { return newNodes().Table }},
-	{"members", "member", func() columnEditor { return newMembers().Table }},
-	{"checks", "check", func() columnEditor { return newOverview().Table }},
-	{"servers", "server", func() columnEditor { return newRaft().Table }},
+	{"services", "service", func() columnEditor { return newServicesPage().Table }},
+	{"instances", "instance", func() columnEditor { return newServicePage("").Table }},
+	{"nodes", "node", func() columnEditor { return newNodesPage().Table }},
+	{"members", "member", func() columnEditor { return newMembersPage().Table }},
+	{"checks", "check", func() columnEditor { return newOverviewPage().Table }},
+	{"servers", "server", func() columnEditor { return newRaftPage().Table }},
 }
 
 // ListNames returns the names of the lists with configurable columns.
@@ -150,15 +150,15 @@ func applyColumn(table columnEditor, kind string, c Column) error {
 	if field := t.FirstCommonField(); field != "" {
 		return fmt.Errorf("column %q: {{.%s}} has the same value in every row", c.Title, field)
 	}
-	table.InsertTextColumn(ui.TextColumn{Title: c.Title, Max: c.Width, Right: c.Right, Wide: c.Wide, Drop: 1, Compare: compareNumeric, Text: func(row any) string {
+	table.InsertTextColumn(ui.TextColumn{Title: c.Title, Max: c.Width, Right: c.Right, Wide: c.Wide, Drop: 1, Compare: compareNumbersOrText, Text: func(row any) string {
 		o, _ := object.FromRow(row)
 		return t.Expand(o, nil)
 	}}, c.After)
 	return nil
 }
 
-// compareNumeric compares two strings, numerically if both are numbers.
-func compareNumeric(a, b string) int {
+// compareNumbersOrText compares two strings, numerically if both are numbers.
+func compareNumbersOrText(a, b string) int {
 	x, errX := strconv.ParseFloat(a, 64)
 	y, errY := strconv.ParseFloat(b, 64)
 	if errX == nil && errY == nil {

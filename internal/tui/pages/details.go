@@ -16,16 +16,16 @@ import (
 
 // The functions below describe the selected row of a list.
 
-func describeService(env *page.Env, s *source.Service, d *page.Details) {
+func addServiceDetails(env *page.Env, s *source.Service, d *page.Details) {
 	d.SetTitle(s.Name)
 	if s.Counted {
 		d.AddStatus(format.StatusLevel(s.Health()), formatDNSCoverage(s))
 	}
 	if p := s.Proxy; p != nil && p.Counted {
-		d.AddStatus(format.StatusLevel(p.Health()), p.Name+": "+healthyInstances(p).Text+" healthy")
+		d.AddStatus(format.StatusLevel(p.Health()), p.Name+": "+healthyInstancesCell(p).Text+" healthy")
 	}
 	if detail := &env.State.Service; detail.Name == s.Name && detail.Phase == source.Ready {
-		describeInstances(env, sortWorstFirst(detail.Rows, func(i *source.Instance) int { return format.SeverityRank(i.Health) }), d)
+		addInstanceSummaries(env, sortWorstFirst(detail.Rows, func(i *source.Instance) int { return format.SeverityRank(i.Health) }), d)
 	} else {
 		for _, c := range env.State.Problems.Rows {
 			if c.ServiceName == s.Name {
@@ -61,8 +61,8 @@ func formatDNSCoverage(s *source.Service) string {
 	return text
 }
 
-// describeInstances adds a line for each instance that is not passing, and the addresses of the others.
-func describeInstances(env *page.Env, all []*source.Instance, d *page.Details) {
+// addInstanceSummaries adds a line for each instance that is not passing, and the addresses of the others.
+func addInstanceSummaries(env *page.Env, all []*source.Instance, d *page.Details) {
 	var passing []string
 	for _, i := range all {
 		where := i.Node + " " + i.Endpoint()
@@ -94,7 +94,7 @@ func formatNonZero(n uint64) string {
 	return strconv.FormatUint(n, 10)
 }
 
-func describeInstance(env *page.Env, i *source.Instance, d *page.Details) {
+func addInstanceDetails(env *page.Env, i *source.Instance, d *page.Details) {
 	d.SetTitle(i.ID + " on " + i.Node)
 	for k, c := range i.Checks {
 		if k == 0 && c.Status != api.Passing {
@@ -110,7 +110,7 @@ func describeInstance(env *page.Env, i *source.Instance, d *page.Details) {
 	d.AddFacts("address", i.Endpoint(), "tags", strings.Join(i.Tags, ", "), "meta", formatMeta(i.Meta))
 }
 
-func describeNode(env *page.Env, n *source.Node, d *page.Details) {
+func addNodeDetails(env *page.Env, n *source.Node, d *page.Details) {
 	d.SetTitle(n.Name)
 	switch {
 	case n.Maintenance:
@@ -133,14 +133,14 @@ func describeNode(env *page.Env, n *source.Node, d *page.Details) {
 		services = strings.Join(slices.Compact(names), ", ")
 	}
 	pairs := []string{"services", services, "address", n.Address}
-	if m := findMember(env.State, n.Name); m != nil {
+	if m := findLANMember(env.State, n.Name); m != nil {
 		pairs = append(pairs, memberFacts(env, m)...)
 	}
 	d.AddFacts(append(pairs, "meta", formatMeta(n.Meta))...)
 }
 
-// findMember returns a member of the LAN pool, or nil.
-func findMember(s *source.State, name string) *source.Member {
+// findLANMember returns a member of the LAN pool, or nil.
+func findLANMember(s *source.State, name string) *source.Member {
 	for _, m := range s.Members.LAN {
 		if m.Name == name {
 			return m
@@ -162,7 +162,7 @@ func memberFacts(env *page.Env, m *source.Member) []string {
 	return pairs
 }
 
-func describeMember(env *page.Env, m *memberRow, d *page.Details) {
+func addMemberDetails(env *page.Env, m *memberRow, d *page.Details) {
 	d.SetTitle(m.Name)
 	text := m.State
 	if !m.Since.IsZero() {
@@ -180,11 +180,11 @@ func describeMember(env *page.Env, m *memberRow, d *page.Details) {
 	d.AddFacts("tags", formatMeta(m.Tags))
 }
 
-func describePeer(env *page.Env, x *source.Peer, d *page.Details) {
+func addRaftPeerDetails(env *page.Env, x *source.Peer, d *page.Details) {
 	d.SetTitle(cmp.Or(x.Name, x.ID))
-	health := peerHealth(x)
+	health := raftPeerHealthCell(x)
 	d.AddStatus(health.Level, object.RaftRole(x)+", "+health.Text)
-	if loss := serverLossImpact(&env.State.Cluster, x); x.Voter && isHealthyVoter(x) {
+	if loss := quorumImpactCell(&env.State.Cluster, x); x.Voter && isRaftPeerHealthy(x) {
 		d.AddStatus(loss.Level, "if this server fails: "+loss.Text)
 	}
 	if x.Known && !x.Ended {
@@ -198,7 +198,7 @@ func describePeer(env *page.Env, x *source.Peer, d *page.Details) {
 	d.AddFacts("address", x.Address, "gossip", x.Serf, "version", x.Version, "id", x.ID)
 }
 
-func describeEntry(_ *page.Env, e *timelineEntry, d *page.Details) {
+func addTimelineEntryDetails(_ *page.Env, e *timelineEntry, d *page.Details) {
 	d.SetTitle(strings.TrimSpace(e.kind + " " + e.object))
 	d.AddStatus(e.level, e.text)
 	d.AddFacts("time", e.at.Format("2006-01-02 15:04:05.000"))

@@ -37,10 +37,10 @@ type eventsPage struct {
 // logLevels are the minimum log levels, in the order in which the shortcut cycles through them.
 var logLevels = []string{"info", "debug", "trace", "warn", "error", ""}
 
-func newEvents() *eventsPage {
+func newEventsPage() *eventsPage {
 	p := &eventsPage{logLevel: "info"}
 	p.Subject = page.NewSubject("events", "Changes show here as they happen, with the agent's log.", "agent:read, for the log")
-	p.Details, p.SideBySideWidth = describeEntry, page.AlwaysBelow
+	p.Details, p.SideBySideWidth = addTimelineEntryDetails, page.AlwaysBelow
 	p.IsProblem = func(e *timelineEntry) bool { return e.level >= ui.Warning && e.level != ui.Faint }
 	p.Table = ui.NewTable(func(e *timelineEntry) string { return e.id },
 		ui.Column[timelineEntry]{Title: "Time", Cell: func(e *timelineEntry) ui.Cell { return ui.Cell{Text: p.formatTime(e.at), Level: ui.Faint} },
@@ -228,12 +228,12 @@ func (p *eventsPage) View(env *page.Env, width, height int) []string {
 	if height >= 8 {
 		above = format.Facts(env.Theme, width, p.factPairs()...)
 	}
-	above = append(above, page.DrawNotes(env.Theme, p.logNotes(&env.State.Log), width)...)
+	above = append(above, page.DrawNotes(env.Theme, p.logErrorNotes(&env.State.Log), width)...)
 	return p.ViewWithStatus(env, env.State.Recent.Status, above, width, height)
 }
 
-// logNotes returns the reason why there are no log lines. If the list is empty, it is shown instead of the rows.
-func (p *eventsPage) logNotes(l *source.Log) []page.Note {
+// logErrorNotes returns the reason why there are no log lines. If the list is empty, it is shown instead of the rows.
+func (p *eventsPage) logErrorNotes(l *source.Log) []page.Note {
 	switch {
 	case l.Phase == source.Failed && l.Problem != nil && p.Table.Total() > 0:
 		return []page.Note{page.NewNote(ui.Warning, "could not read the log: "+l.Problem.Text)}
@@ -245,7 +245,7 @@ func (p *eventsPage) logNotes(l *source.Log) []page.Note {
 
 func (p *eventsPage) Sheet(env *page.Env) page.Sheet {
 	facts := format.PlainFacts(p.factPairs()...)
-	if n := p.logNotes(&env.State.Log); n != nil {
+	if n := p.logErrorNotes(&env.State.Log); n != nil {
 		facts = append(facts, page.JoinNotes(n))
 	}
 	return p.SheetWithStatus(env, env.State.Recent.Status, facts)
@@ -293,11 +293,11 @@ func (e *timelineEntry) openObject() page.Effect {
 	switch e.kind {
 	case source.EventService.String(), source.EventHealth.String():
 		name, _, _ := strings.Cut(e.object, "/")
-		return page.Effect{Open: newService(name)}
+		return page.Effect{Open: newServicePage(name)}
 	case source.EventNode.String(), source.EventMember.String():
-		return page.Effect{Open: newNode(e.object)}
+		return page.Effect{Open: newNodePage(e.object)}
 	case source.EventRaft.String():
-		return page.Effect{Open: newRaft()}
+		return page.Effect{Open: newRaftPage()}
 	case source.EventKV.String():
 		return page.Effect{Open: kv.NewKey(e.object)}
 	}

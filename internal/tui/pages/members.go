@@ -20,7 +20,7 @@ type memberRow struct {
 // membersPage lists the members of the gossip pools, the LAN pool first.
 type membersPage struct{ page.List[memberRow] }
 
-func newMembers() *membersPage {
+func newMembersPage() *membersPage {
 	p := &membersPage{}
 	p.Subject = page.NewSubject("members", "The agent itself should be one; is it starting?", "node:read on the member")
 	p.SectionStatus = func(s *source.State) source.Status { return s.Members.Status }
@@ -28,7 +28,7 @@ func newMembers() *membersPage {
 		m := &env.State.Members
 		return []string{"alive", strconv.Itoa(m.Alive), "failed", strconv.Itoa(m.Failed), "left", strconv.Itoa(m.Left)}
 	}
-	p.Details = describeMember
+	p.Details = addMemberDetails
 	p.IsProblem = func(m *memberRow) bool { return m.State != "alive" }
 	p.Table = ui.NewTable(func(m *memberRow) string { return m.poolName() + "/" + m.Name },
 		ui.Column[memberRow]{Title: "Member", Max: 50, Cell: func(m *memberRow) ui.Cell { return ui.Cell{Text: m.Name} }},
@@ -103,7 +103,7 @@ func (p *membersPage) Do(env *page.Env, a ui.Action) page.Effect {
 	return p.DoOnSelected(env, a, func(m *memberRow) page.Effect {
 		switch a {
 		case ui.Open:
-			return page.Effect{Open: newNode(m.Name)}
+			return page.Effect{Open: newNodePage(m.Name)}
 		case ui.CopyValue:
 			return page.Effect{Copy: m.Address, CopyLabel: "address"}
 		case ui.CopyCtl:

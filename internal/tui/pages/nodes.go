@@ -21,23 +21,23 @@ type nodesPage struct {
 	rtt map[string]time.Duration // by node, from the last state
 }
 
-func newNodes() *nodesPage {
+func newNodesPage() *nodesPage {
 	p := &nodesPage{}
 	p.Subject = page.NewSubject("nodes", "Agents appear when they join: ctl join ADDRESS", "node:read on the node")
 	p.SectionStatus = func(s *source.State) source.Status { return s.Nodes.Status }
-	p.Details = describeNode
+	p.Details = addNodeDetails
 	p.IsProblem = func(n *source.Node) bool { return n.Counted && n.Health() != api.Passing || n.FailingServices > 0 }
 	p.Table = ui.NewTable(func(n *source.Node) string { return n.Name },
 		ui.Column[source.Node]{Title: "Node", Max: 50, Cell: func(n *source.Node) ui.Cell { return ui.Cell{Text: n.Name} }},
 		page.HealthColumn("Health", (*source.Node).Health),
 		page.CountColumn("Services", 4, ui.None, func(n *source.Node) (int, bool) { return n.Services, true }),
-		sinceColumn(&p.Now, func(n *source.Node) *source.Check {
+		failingSinceColumn(&p.Now, func(n *source.Node) *source.Check {
 			if n.Maintenance {
 				return nil // the Reason column is not about the check
 			}
 			return n.Worst
 		}),
-		reasonColumn(nodeReason),
+		reasonColumn(nodeFailureReason),
 		ui.Column[source.Node]{Title: "Address", Drop: 5, Max: 48, Cell: func(n *source.Node) ui.Cell { return ui.Cell{Text: n.Address} }},
 		ui.Column[source.Node]{Title: "RTT", Drop: 6, Right: true, Cell: func(n *source.Node) ui.Cell { return ui.Cell{Text: format.Latency(p.rtt[n.Name])} },
 			Compare: func(a, b *source.Node) int { return cmp.Compare(p.rtt[a.Name], p.rtt[b.Name]) }},
@@ -54,9 +54,9 @@ func (p *nodesPage) WatchTarget() page.WatchTarget {
 	return page.WatchTarget{Node: p.Table.SelectedID()}
 }
 
-// nodeReason returns a node's maintenance reason, or its worst check's reason. If the node itself is healthy, the
+// nodeFailureReason returns a node's maintenance reason, or its worst check's reason. If the node itself is healthy, the
 // number of failing services comes first.
-func nodeReason(n *source.Node) string {
+func nodeFailureReason(n *source.Node) string {
 	if n.Maintenance {
 		return n.MaintenanceReason
 	}
@@ -101,7 +101,7 @@ func (p *nodesPage) Hints(*page.Env) []ui.Hint {
 func (p *nodesPage) Do(env *page.Env, a ui.Action) page.Effect {
 	return p.DoOnSelected(env, a, func(n *source.Node) page.Effect {
 		if a == ui.Open {
-			return page.Effect{Open: newNode(n.Name)}
+			return page.Effect{Open: newNodePage(n.Name)}
 		}
 		return doNodeAction(env, a, n)
 	})
@@ -146,13 +146,13 @@ type nodePage struct {
 	node *source.Node
 }
 
-func newNode(name string) *nodePage {
+func newNodePage(name string) *nodePage {
 	p := &nodePage{name: name}
 	p.Subject = page.NewSubject("services and checks on "+name, "The node has no services. Register one: ctl services register -name=web -port=8080", `node:read on "`+name+`"`)
-	p.SectionStatus, p.Facts, p.FactsMinHeight = p.sectionStatus, p.factPairs, 10
+	p.SectionStatus, p.Facts, p.FactsMinHeight = p.loadStatus, p.factPairs, 10
 	p.Details = func(env *page.Env, r *nodeRow, d *page.Details) {
 		if r.instance != nil {
-			describeInstance(env, r.instance, d)
+			addInstanceDetails(env, r.instance, d)
 		} else {
 			page.DescribeCheck(env, r.check, d)
 		}
@@ -204,7 +204,7 @@ func (r *nodeRow) objectID() string {
 
 func (r *nodeRow) failureReason() string {
 	if r.instance != nil {
-		return worstReason(r.instance.Checks)
+		return worstCheckReason(r.instance.Checks)
 	}
 	return r.check.Reason
 }
@@ -230,7 +230,7 @@ func (p *nodePage) Data(env *page.Env) any {
 	}{p.node, env.State.Node.Services, env.State.Node.Checks}
 }
 
-func (p *nodePage) sectionStatus(s *source.State) source.Status {
+func (p *nodePage) loadStatus(s *source.State) source.Status {
 	if s.Node.Name != p.name {
 		return source.Status{Phase: source.Loading}
 	}
@@ -300,9 +300,9 @@ func (p *nodePage) Do(env *page.Env, a ui.Action) page.Effect {
 	return p.DoOnSelected(env, a, func(r *nodeRow) page.Effect {
 		switch {
 		case a == ui.Open && r.check != nil:
-			return page.Effect{Open: newCheck("", p.name, r.check)}
+			return page.Effect{Open: newCheckPage("", p.name, r.check)}
 		case a == ui.Open:
-			return page.Effect{Open: newInstance(r.instance.Service, r.instance.Node, r.instance.ID)}
+			return page.Effect{Open: newInstancePage(r.instance.Service, r.instance.Node, r.instance.ID)}
 		case a == ui.CopyValue:
 			return page.Effect{Copy: strings.TrimSpace(cmp.Or(r.failureReason(), r.displayName())), CopyLabel: "text"}
 		case r.instance != nil:

@@ -31,7 +31,7 @@ type screenDef struct {
 	open func(rest string) (page.Page, error)
 }
 
-func withoutSubpath(open func() page.Page) func(string) (page.Page, error) {
+func rejectSubpath(open func() page.Page) func(string) (page.Page, error) {
 	return func(rest string) (page.Page, error) {
 		if rest != "" {
 			return nil, fmt.Errorf("has no page %q", rest)
@@ -44,38 +44,38 @@ func withoutSubpath(open func() page.Page) func(string) (page.Page, error) {
 // have a shortcut in the list that ChooseScreen shows.
 func allScreens() []screenDef {
 	return []screenDef{
-		{"overview", "overview", []string{"home", "status"}, withoutSubpath(func() page.Page { return newOverview() })},
+		{"overview", "overview", []string{"home", "status"}, rejectSubpath(func() page.Page { return newOverviewPage() })},
 		{"members", "members", []string{"member", "gossip"}, func(rest string) (page.Page, error) {
-			p := newMembers()
+			p := newMembersPage()
 			if rest != "" {
 				p.Table.Select("LAN/" + rest)
 			}
 			return p, nil
 		}},
-		{"services", "services", []string{"service", "svc"}, openService},
+		{"services", "services", []string{"service", "svc"}, pageForServicePath},
 		{"nodes", "nodes", []string{"node"}, func(rest string) (page.Page, error) {
 			if rest == "" {
-				return newNodes(), nil
+				return newNodesPage(), nil
 			}
-			return newNode(rest), nil
+			return newNodePage(rest), nil
 		}},
 		{"kv", "keys", []string{"keys", "key"}, func(rest string) (page.Page, error) { return kv.NewTree(rest), nil }},
-		{"events", "events", []string{"log", "monitor"}, withoutSubpath(func() page.Page { return newEvents() })},
-		{"raft", "raft", []string{"servers", "autopilot"}, withoutSubpath(func() page.Page { return newRaft() })},
+		{"events", "events", []string{"log", "monitor"}, rejectSubpath(func() page.Page { return newEventsPage() })},
+		{"raft", "raft", []string{"servers", "autopilot"}, rejectSubpath(func() page.Page { return newRaftPage() })},
 		{"dns", "DNS", nil, func(rest string) (page.Page, error) {
-			return dns.New(rest, func(service, node, id string) page.Page { return newInstance(service, node, id) }), nil
+			return dns.New(rest, func(service, node, id string) page.Page { return newInstancePage(service, node, id) }), nil
 		}},
 		{"contexts", "contexts", []string{"context", "ctx", "datacenters", "dc"}, func(rest string) (page.Page, error) {
 			if rest == "failing" {
 				return contexts.NewFailing(Open), nil
 			}
-			return withoutSubpath(func() page.Page { return contexts.New(Open) })(rest)
+			return rejectSubpath(func() page.Page { return contexts.New(Open) })(rest)
 		}},
 		{"sessions", "sessions and locks", []string{"session", "locks", "lock"}, func(rest string) (page.Page, error) { return sessions.New(rest, kv.NewKey), nil }},
 		{"acl", "access control", []string{"access", "tokens", "token", "policies", "policy", "roles", "role"}, func(rest string) (page.Page, error) { return acl.New(rest), nil }},
 		{"mesh", "service mesh", []string{"intentions", "intention", "config", "calls"}, func(rest string) (page.Page, error) { return mesh.New(rest), nil }},
 		{"peerings", "peerings", []string{"peering", "peers", "peer"}, func(rest string) (page.Page, error) { return peerings.New(rest, Open), nil }},
-		{searchName, "search", []string{"find"}, func(rest string) (page.Page, error) { return newSearch(rest), nil }},
+		{searchName, "search", []string{"find"}, func(rest string) (page.Page, error) { return newSearchPage(rest), nil }},
 	}
 }
 
@@ -85,18 +85,18 @@ func listedScreens() []screenDef {
 	return slices.DeleteFunc(allScreens(), func(s screenDef) bool { return s.name == searchName })
 }
 
-// openService opens services, services/NAME or services/NAME/NODE/INSTANCE.
-func openService(rest string) (page.Page, error) {
-	parts := strings.SplitN(rest, "/", 3)
+// pageForServicePath opens services, services/NAME or services/NAME/NODE/INSTANCE.
+func pageForServicePath(subpath string) (page.Page, error) {
+	parts := strings.SplitN(subpath, "/", 3)
 	switch {
-	case rest == "":
-		return newServices(), nil
+	case subpath == "":
+		return newServicesPage(), nil
 	case len(parts) == 3 && parts[2] != "":
-		return newInstance(parts[0], parts[1], parts[2]), nil
+		return newInstancePage(parts[0], parts[1], parts[2]), nil
 	case len(parts) == 1 || parts[1] == "":
-		return newService(parts[0]), nil
+		return newServicePage(parts[0]), nil
 	}
-	p := newService(parts[0])
+	p := newServicePage(parts[0])
 	p.Table.SetFilter("node:" + parts[1])
 	return p, nil
 }

@@ -43,18 +43,18 @@ func (p *overviewPage) cachedRecentLines(env *page.Env, width, height int) []str
 // sparklineLength is the number of statuses in the Last column.
 const sparklineLength = 8
 
-func newOverview() *overviewPage {
+func newOverviewPage() *overviewPage {
 	p := &overviewPage{state: &source.State{}, glyphs: &ui.Glyphs{}}
 	p.Subject = page.NewSubject("failing checks", "All checks pass.", "node:read and service:read")
 	p.SectionStatus = func(s *source.State) source.Status { return s.Problems.Status }
 	p.Details, p.SideBySideWidth = page.DescribeCheck, page.AlwaysBelow
-	p.Table = ui.NewTable(func(c *source.Check) string { return checkID(c) + "/" + c.ServiceName },
-		ui.Column[source.Check]{Title: "Failing", Max: 30, Cell: failingName},
+	p.Table = ui.NewTable(func(c *source.Check) string { return checkRowID(c) + "/" + c.ServiceName },
+		ui.Column[source.Check]{Title: "Failing", Max: 30, Cell: failingNameCell},
 		ui.Column[source.Check]{Title: "Node", Drop: 3, Max: 24, Cell: func(c *source.Check) ui.Cell { return ui.Cell{Text: c.Node} }},
 		ui.Column[source.Check]{Title: "Healthy", Drop: 6, Cell: p.healthyCountCell},
 		ui.Column[source.Check]{Title: "Since", Drop: 2, Cell: p.sinceCell,
 			Compare: func(a, b *source.Check) int { return statusChangedAt(b).Compare(statusChangedAt(a)) }},
-		ui.Column[source.Check]{Title: "Reason", Elastic: true, MinWidth: 30, Max: 200, Cell: shortReason},
+		ui.Column[source.Check]{Title: "Reason", Elastic: true, MinWidth: 30, Max: 200, Cell: checkReasonCell},
 		ui.Column[source.Check]{Title: "Changes", Drop: 5, Right: true, Cell: func(c *source.Check) ui.Cell { return format.CountCell(flapCount(c), ui.None) },
 			Compare: func(a, b *source.Check) int { return cmp.Compare(flapCount(a), flapCount(b)) }},
 		ui.Column[source.Check]{Title: "Last", Drop: 4, Cell: func(c *source.Check) ui.Cell {
@@ -64,12 +64,12 @@ func newOverview() *overviewPage {
 		ui.Column[source.Check]{Title: "Type", Drop: 8, Wide: true, Cell: func(c *source.Check) ui.Cell { return ui.Cell{Text: c.Type} }},
 		ui.Column[source.Check]{Title: "ID", Drop: 9, Wide: true, Cell: func(c *source.Check) ui.Cell { return ui.Cell{Text: c.ID} }},
 	)
-	p.Table.Name = func(c *source.Check) string { return failingName(c).Text + " on " + c.Node }
+	p.Table.Name = func(c *source.Check) string { return failingNameCell(c).Text + " on " + c.Node }
 	return p
 }
 
-// failingName returns the name of the failing service or node check.
-func failingName(c *source.Check) ui.Cell {
+// failingNameCell returns the name of the failing service or node check.
+func failingNameCell(c *source.Check) ui.Cell {
 	cell := ui.Cell{Text: c.ServiceName, Level: format.StatusLevel(c.Status), Glyph: true}
 	switch {
 	case c.ServiceName != "":
@@ -86,7 +86,7 @@ func (p *overviewPage) sinceCell(c *source.Check) ui.Cell {
 	return ui.Cell{Text: strings.Replace(page.CheckStatusAge(&page.Env{Now: p.now}, c), "over ", "> ", 1)}
 }
 
-func shortReason(c *source.Check) ui.Cell {
+func checkReasonCell(c *source.Check) ui.Cell {
 	if c.Status == api.Passing {
 		return ui.Cell{Text: "no longer fails", Level: ui.Passing}
 	}
@@ -118,12 +118,12 @@ func (p *overviewPage) Versions(s *source.State) [4]uint64 {
 }
 
 func (p *overviewPage) Ready(s *source.State) bool {
-	return isVoterStatusSettled(s) && page.AllLoaded(s.Problems.Status, s.Services.Status, s.Nodes.Status, s.Cluster.Status, s.Members.Status)
+	return voterStatusLoadedOrFailed(s) && page.AllLoaded(s.Problems.Status, s.Services.Status, s.Nodes.Status, s.Cluster.Status, s.Members.Status)
 }
 
-// isVoterStatusSettled reports whether the voters' status, which also needs the members, is either known or
+// voterStatusLoadedOrFailed reports whether the voters' status, which also needs the members, is either known or
 // unobtainable.
-func isVoterStatusSettled(s *source.State) bool {
+func voterStatusLoadedOrFailed(s *source.State) bool {
 	return s.Cluster.Voting != nil || s.Cluster.Phase == source.Failed || s.Cluster.Phase == source.Unsupported ||
 		s.Members.Phase == source.Failed || s.Members.Phase == source.Unsupported
 }
@@ -136,7 +136,7 @@ func (p *overviewPage) captureEnv(env *page.Env) {
 func (p *overviewPage) Update(env *page.Env) {
 	p.captureEnv(env)
 	var rows []*source.Check
-	rows, p.maintenance = failingChecks(env.State, env.Now)
+	rows, p.maintenance = failingAndMaintenanceChecks(env.State, env.Now)
 	p.Table.Set(rows)
 	p.nextExpiry = time.Time{}
 	for _, c := range rows {
@@ -146,10 +146,10 @@ func (p *overviewPage) Update(env *page.Env) {
 	}
 }
 
-// failingChecks returns the failing checks and the maintenance checks. Services without a healthy instance come first,
+// failingAndMaintenanceChecks returns the failing checks and the maintenance checks. Services without a healthy instance come first,
 // then other services, then nodes, then warnings. Checks that fail during maintenance are omitted. A check that has
 // just recovered keeps its place, so that a flapping check does not move the selection.
-func failingChecks(s *source.State, now time.Time) (rows, maintenance []*source.Check) {
+func failingAndMaintenanceChecks(s *source.State, now time.Time) (rows, maintenance []*source.Check) {
 	shown := make(map[string]bool, len(s.Services.Down)) // services without a healthy instance, and whether they have a row
 	for _, name := range s.Services.Down {
 		shown[name] = false
@@ -177,7 +177,7 @@ func failingChecks(s *source.State, now time.Time) (rows, maintenance []*source.
 			// Only the checks of its nodes fail.
 			c := *r.Worst
 			c.ServiceName = name
-			rows = insertCheck(rows, &c)
+			rows = insertCheckSorted(rows, &c)
 		}
 	}
 	for _, c := range s.Problems.Recovered {
@@ -190,13 +190,13 @@ func failingChecks(s *source.State, now time.Time) (rows, maintenance []*source.
 		} else if r != nil && r.Passing+r.Warning <= 1 {
 			to = &rows // it was the only healthy instance
 		}
-		*to = insertCheck(*to, c)
+		*to = insertCheckSorted(*to, c)
 	}
 	return slices.Concat(rows, services, nodes, warnings), maintenance
 }
 
-// insertCheck inserts a check into rows, which are ordered by service and node.
-func insertCheck(rows []*source.Check, c *source.Check) []*source.Check {
+// insertCheckSorted inserts a check into rows, which are ordered by service and node.
+func insertCheckSorted(rows []*source.Check, c *source.Check) []*source.Check {
 	i, _ := slices.BinarySearchFunc(rows, c, func(a, b *source.Check) int {
 		return cmp.Or(cmp.Compare(a.ServiceName, b.ServiceName), cmp.Compare(a.Node, b.Node), cmp.Compare(a.ID, b.ID))
 	})
@@ -219,9 +219,9 @@ func (p *overviewPage) Data(env *page.Env) any {
 		s.Problems.Rows}
 }
 
-// leadershipLabel returns the label for the leadership duration. A leader elected before the dashboard started has led
+// leaderDurationLabel returns the label for the leadership duration. A leader elected before the dashboard started has led
 // for longer than observed.
-func leadershipLabel(c *source.Cluster) string {
+func leaderDurationLabel(c *source.Cluster) string {
 	if !c.Elected {
 		return "seen for"
 	}
@@ -335,14 +335,14 @@ func (p *overviewPage) preferredTableHeight(env *page.Env, height int) int {
 
 // drawFailingChecks draws the table of failing checks, or the reason why it is empty.
 func (p *overviewPage) drawFailingChecks(env *page.Env, width, height int) []string {
-	if n, ok := p.allPassingNote(env); ok {
+	if n, ok := p.emptyTableNote(env); ok {
 		return format.LimitLines(page.DrawNotes(env.Theme, []page.Note{n}, width), height)
 	}
 	return p.ViewWithStatus(env, env.State.Problems.Status, nil, width, height)
 }
 
-// allPassingNote returns a note instead of the table if no failing check is visible.
-func (p *overviewPage) allPassingNote(env *page.Env) (n page.Note, ok bool) {
+// emptyTableNote returns a note instead of the table if no failing check is visible.
+func (p *overviewPage) emptyTableNote(env *page.Env) (n page.Note, ok bool) {
 	st := env.State.Problems.Status
 	switch {
 	case st.Phase != source.Ready || p.Table.Total() > 0:
@@ -409,19 +409,19 @@ func drawRecentChanges(env *page.Env, width, height int) []string {
 			shown[c] = true
 		}
 		l := levelForSeverity(e.Severity)
-		lines = append(lines, drawChange(th, e.At, l, th.Glyph(l)+" ", e.Kind.String()+" "+e.Object+" "+e.Text, width))
+		lines = append(lines, drawEventLine(th, e.At, l, th.Glyph(l)+" ", e.Kind.String()+" "+e.Object+" "+e.Text, width))
 	}
 	return format.LimitLines(lines, height)
 }
 
-// drawChange draws a change: its time, its state in the color of l, and text.
-func drawChange(th *ui.Theme, at time.Time, l ui.Level, state, text string, width int) string {
+// drawEventLine draws an event: its time, its glyph in the color of l, and text.
+func drawEventLine(th *ui.Theme, at time.Time, l ui.Level, glyph, text string, width int) string {
 	clock := "  " + format.Clock(at) + " "
-	available := width - ui.Width(clock) - ui.Width(state)
+	available := width - ui.Width(clock) - ui.Width(glyph)
 	if available <= 0 {
-		return th.Text.Render(ui.Truncate(clock+state, width, th.Glyphs.Ellipsis))
+		return th.Text.Render(ui.Truncate(clock+glyph, width, th.Glyphs.Ellipsis))
 	}
-	return th.Faint.Render(clock) + th.Level(l).Render(state) + th.Text.Render(ui.Truncate(ui.Sanitize(text), available, th.Glyphs.Ellipsis))
+	return th.Faint.Render(clock) + th.Level(l).Render(glyph) + th.Text.Render(ui.Truncate(ui.Sanitize(text), available, th.Glyphs.Ellipsis))
 }
 
 func (p *overviewPage) Sheet(env *page.Env) page.Sheet {
@@ -434,7 +434,7 @@ func (p *overviewPage) Sheet(env *page.Env) page.Sheet {
 		facts = append(facts, maintenanceText(env, c))
 	}
 	s := p.SheetWithStatus(env, env.State.Problems.Status, append(facts, format.PlainFacts(clusterStats(env)...)...))
-	if n, ok := p.allPassingNote(env); ok {
+	if n, ok := p.emptyTableNote(env); ok {
 		s.Note = n.Text
 	}
 	return s
@@ -453,11 +453,11 @@ func (p *overviewPage) Do(env *page.Env, a ui.Action) page.Effect {
 		return page.Effect{Copy: p.Command(), CopyLabel: "command"}
 	}
 	if a == ui.Transfer {
-		return page.Effect{Open: newRaft(), Message: "Choose the server that should lead and press " + env.Keys.Key(ui.Transfer) + ".", Level: ui.Info}
+		return page.Effect{Open: newRaftPage(), Message: "Choose the server that should lead and press " + env.Keys.Key(ui.Transfer) + ".", Level: ui.Info}
 	}
 	c, ok := p.Table.Selected()
 	if !ok {
-		if n, ok := p.allPassingNote(env); ok {
+		if n, ok := p.emptyTableNote(env); ok {
 			return page.Message(n.Level, n.Text+" There is nothing to open here.")
 		}
 		return page.NoSelectionMessage(p.Table)
@@ -475,7 +475,7 @@ func (p *overviewPage) Do(env *page.Env, a ui.Action) page.Effect {
 // openCheck opens a check on the page of its service or node.
 func openCheck(c *source.Check) page.Effect {
 	if c.ServiceName != "" {
-		return page.Effect{Open: newCheck(c.ServiceName, "", c)}
+		return page.Effect{Open: newCheckPage(c.ServiceName, "", c)}
 	}
-	return page.Effect{Open: newCheck("", c.Node, c)}
+	return page.Effect{Open: newCheckPage("", c.Node, c)}
 }

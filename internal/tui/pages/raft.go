@@ -17,25 +17,25 @@ type raftPage struct {
 	cluster *source.Cluster
 }
 
-func newRaft() *raftPage {
+func newRaftPage() *raftPage {
 	p := &raftPage{}
 	p.Subject = page.NewSubject("servers", "No server is known to Raft: the cluster has not been bootstrapped (bootstrap_expect).", "operator:read")
-	p.Details = describePeer
-	p.IsProblem = func(x *source.Peer) bool { return !isHealthyVoter(x) }
+	p.Details = addRaftPeerDetails
+	p.IsProblem = func(x *source.Peer) bool { return !isRaftPeerHealthy(x) }
 	p.SectionStatus = func(s *source.State) source.Status { return s.Cluster.Status }
 	p.Facts, p.FactsMinHeight = raftFacts, 10
 	p.Table = ui.NewTable(func(x *source.Peer) string { return x.ID },
 		ui.Column[source.Peer]{Title: "Server", Cell: func(x *source.Peer) ui.Cell { return ui.Cell{Text: cmp.Or(x.Name, x.ID)} }},
-		ui.Column[source.Peer]{Title: "Role", Cell: func(x *source.Peer) ui.Cell { return roleCell(x) }},
-		ui.Column[source.Peer]{Title: "Health", Cell: peerHealth},
-		ui.Column[source.Peer]{Title: "If it goes", Cell: func(x *source.Peer) ui.Cell { return serverLossImpact(p.cluster, x) }},
-		ui.Column[source.Peer]{Title: "Contact", Drop: 3, Right: true, Cell: func(x *source.Peer) ui.Cell { return autopilotCell(x, format.Latency(x.LastContact)) },
+		ui.Column[source.Peer]{Title: "Role", Cell: func(x *source.Peer) ui.Cell { return raftRoleCell(x) }},
+		ui.Column[source.Peer]{Title: "Health", Cell: raftPeerHealthCell},
+		ui.Column[source.Peer]{Title: "If it goes", Cell: func(x *source.Peer) ui.Cell { return quorumImpactCell(p.cluster, x) }},
+		ui.Column[source.Peer]{Title: "Contact", Drop: 3, Right: true, Cell: func(x *source.Peer) ui.Cell { return cellIfAutopilotKnown(x, format.Latency(x.LastContact)) },
 			Compare: func(a, b *source.Peer) int { return cmp.Compare(a.LastContact, b.LastContact) }},
-		ui.Column[source.Peer]{Title: "Behind", Drop: 2, Right: true, Cell: func(x *source.Peer) ui.Cell { return autopilotCell(x, strconv.FormatUint(x.Gap, 10)) },
+		ui.Column[source.Peer]{Title: "Behind", Drop: 2, Right: true, Cell: func(x *source.Peer) ui.Cell { return cellIfAutopilotKnown(x, strconv.FormatUint(x.Gap, 10)) },
 			Compare: func(a, b *source.Peer) int { return cmp.Compare(a.Gap, b.Gap) }},
-		ui.Column[source.Peer]{Title: "Index", Drop: 4, Right: true, Cell: func(x *source.Peer) ui.Cell { return autopilotCell(x, format.NumberCell(x.Match).Text) }},
-		ui.Column[source.Peer]{Title: "Term", Drop: 6, Right: true, Cell: func(x *source.Peer) ui.Cell { return autopilotCell(x, format.NumberCell(x.LastTerm).Text) }},
-		ui.Column[source.Peer]{Title: "Stable since", Drop: 7, Cell: func(x *source.Peer) ui.Cell { return autopilotCell(x, format.Clock(x.StableSince)) }},
+		ui.Column[source.Peer]{Title: "Index", Drop: 4, Right: true, Cell: func(x *source.Peer) ui.Cell { return cellIfAutopilotKnown(x, format.NumberCell(x.Match).Text) }},
+		ui.Column[source.Peer]{Title: "Term", Drop: 6, Right: true, Cell: func(x *source.Peer) ui.Cell { return cellIfAutopilotKnown(x, format.NumberCell(x.LastTerm).Text) }},
+		ui.Column[source.Peer]{Title: "Stable since", Drop: 7, Cell: func(x *source.Peer) ui.Cell { return cellIfAutopilotKnown(x, format.Clock(x.StableSince)) }},
 		ui.Column[source.Peer]{Title: "Address", Drop: 5, Max: 48, Cell: func(x *source.Peer) ui.Cell { return ui.Cell{Text: x.Address} }},
 		ui.Column[source.Peer]{Title: "Version", Drop: 8, Cell: func(x *source.Peer) ui.Cell { return ui.Cell{Text: x.Version} }},
 		ui.Column[source.Peer]{Title: "ID", Drop: 9, Wide: true, Cell: func(x *source.Peer) ui.Cell { return ui.Cell{Text: x.ID} }},
@@ -44,7 +44,7 @@ func newRaft() *raftPage {
 	return p
 }
 
-func roleCell(x *source.Peer) ui.Cell {
+func raftRoleCell(x *source.Peer) ui.Cell {
 	c := ui.Cell{Text: object.RaftRole(x)}
 	switch {
 	case x.Leader:
@@ -55,9 +55,8 @@ func roleCell(x *source.Peer) ui.Cell {
 	return c
 }
 
-// isHealthyVoter reports whether a server is a healthy voter, according to autopilot or, without its result,
-// to gossip.
-func isHealthyVoter(x *source.Peer) bool {
+// isRaftPeerHealthy reports whether a server is healthy according to autopilot or, without its result, to gossip.
+func isRaftPeerHealthy(x *source.Peer) bool {
 	if x.Ended {
 		return false
 	}
@@ -67,7 +66,7 @@ func isHealthyVoter(x *source.Peer) bool {
 	return x.Serf == "alive" || x.Serf == "" || x.Leader
 }
 
-func peerHealth(x *source.Peer) ui.Cell {
+func raftPeerHealthCell(x *source.Peer) ui.Cell {
 	switch {
 	case x.Serf == "failed" || x.Serf == "left":
 		return format.StatusCell(x.Serf)
@@ -83,17 +82,17 @@ func peerHealth(x *source.Peer) ui.Cell {
 	return ui.Cell{Text: "unhealthy", Level: ui.Critical, Glyph: true}
 }
 
-func autopilotCell(x *source.Peer, s string) ui.Cell {
+func cellIfAutopilotKnown(x *source.Peer, s string) ui.Cell {
 	if !x.Known {
 		return ui.Cell{Text: "-", Level: ui.Faint}
 	}
 	return ui.Cell{Text: s}
 }
 
-// serverLossImpact returns the consequence of losing a server: whether the remaining healthy voters are still
+// quorumImpactCell returns the consequence of losing a server: whether the remaining healthy voters are still
 // a majority.
-func serverLossImpact(c *source.Cluster, x *source.Peer) ui.Cell {
-	if !x.Voter {
+func quorumImpactCell(c *source.Cluster, lost *source.Peer) ui.Cell {
+	if !lost.Voter {
 		return ui.Cell{Text: "no vote is lost", Level: ui.Faint}
 	}
 	if c.Voting == nil {
@@ -101,12 +100,12 @@ func serverLossImpact(c *source.Cluster, x *source.Peer) ui.Cell {
 	}
 	good := 0
 	for _, v := range c.Peers {
-		if v.Voter && v.ID != x.ID && isHealthyVoter(v) {
+		if v.Voter && v.ID != lost.ID && isRaftPeerHealthy(v) {
 			good++
 		}
 	}
 	switch {
-	case good >= c.Voting.QuorumSize() && x.Leader:
+	case good >= c.Voting.QuorumSize() && lost.Leader:
 		return ui.Cell{Text: "a new leader", Level: ui.Passing, Glyph: true}
 	case good >= c.Voting.QuorumSize():
 		return ui.Cell{Text: "quorum stays", Level: ui.Passing, Glyph: true}
@@ -124,7 +123,7 @@ func (p *raftPage) Data(env *page.Env) any             { return &env.State.Clust
 // Ready implements page.Page. Autopilot does not respond without a leader.
 func (p *raftPage) Ready(s *source.State) bool {
 	c := &s.Cluster
-	return isVoterStatusSettled(s) && page.AllLoaded(c.Status) && (c.AutopilotRead || c.LeaderAddr == "" || len(c.Peers) == 0)
+	return voterStatusLoadedOrFailed(s) && page.AllLoaded(c.Status) && (c.AutopilotRead || c.LeaderAddr == "" || len(c.Peers) == 0)
 }
 
 func (p *raftPage) Update(env *page.Env) {
@@ -141,7 +140,7 @@ func raftFacts(env *page.Env) []string {
 	} else if c.HealthKnown {
 		health = "unhealthy"
 	}
-	return []string{"leader", cmp.Or(c.LeaderName, c.LeaderAddr, "none"), leadershipLabel(c), format.Since(env.Now, c.LeaderSince), "term", format.NumberCell(c.Term).Text,
+	return []string{"leader", cmp.Or(c.LeaderName, c.LeaderAddr, "none"), leaderDurationLabel(c), format.Since(env.Now, c.LeaderSince), "term", format.NumberCell(c.Term).Text,
 		"voters", page.ServerNote(c).Text, "autopilot", health,
 		"applied", format.NumberCell(c.Applied).Text, "committed", format.NumberCell(c.Commit).Text, "last log", format.NumberCell(c.LastLog).Text,
 		"snapshot", format.NumberCell(c.Snapshot).Text, "elections seen", strconv.Itoa(c.Elections)}
@@ -156,7 +155,7 @@ func (p *raftPage) Do(env *page.Env, a ui.Action) page.Effect {
 	return p.DoOnSelected(env, a, func(x *source.Peer) page.Effect {
 		switch a {
 		case ui.Open:
-			return page.Effect{Open: newNode(cmp.Or(x.Name, x.ID))}
+			return page.Effect{Open: newNodePage(cmp.Or(x.Name, x.ID))}
 		case ui.CopyValue:
 			return page.Effect{Copy: x.ID, CopyLabel: "id of the server"}
 		case ui.CopyCtl:
@@ -190,7 +189,7 @@ func confirmRemovePeer(env *page.Env, x *source.Peer) page.Effect {
 	if env.ReadOnlyReason != "" {
 		return page.ReadOnlyWarning(env.ReadOnlyReason)
 	}
-	impact := []string{serverLossImpact(&env.State.Cluster, x).Text + "; to return, the server must start with an empty data directory"}
+	impact := []string{quorumImpactCell(&env.State.Cluster, x).Text + "; to return, the server must start with an empty data directory"}
 	if x.Serf == "alive" {
 		impact = append(impact, "its agent is alive; have it leave instead: ctl leave")
 	}

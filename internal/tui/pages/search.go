@@ -72,23 +72,23 @@ func resultForMatch(env *page.Env, m *search.Match) *Result {
 		a := ui.ScreenAction(o.name)
 		r.Note, r.Effect = env.Keys.Key(a), page.Effect{Do: a}
 	case *source.Service:
-		r.Status, r.Effect = o.Health(), page.Effect{Open: newService(o.Name)}
+		r.Status, r.Effect = o.Health(), page.Effect{Open: newServicePage(o.Name)}
 		if o.Counted {
 			r.Note = format.Plural(o.Instances, "instance")
 		}
 	case *source.Node:
-		r.Status, r.Note, r.Effect = o.Health(), o.Address, page.Effect{Open: newNode(o.Name)}
+		r.Status, r.Note, r.Effect = o.Health(), o.Address, page.Effect{Open: newNodePage(o.Name)}
 	case *source.Member:
-		r.Status, r.Note, r.Effect = o.State, o.Address, page.Effect{Open: newNode(o.Name)}
+		r.Status, r.Note, r.Effect = o.State, o.Address, page.Effect{Open: newNodePage(o.Name)}
 	case *source.Check:
 		r.Status, r.Note = o.Status, "on "+o.Node
 		if o.Reason != "" && o.Status != api.Passing {
 			r.Note += ": " + o.Reason
 		}
 		if o.ServiceName != "" {
-			r.Effect.Open = newCheck(o.ServiceName, "", o)
+			r.Effect.Open = newCheckPage(o.ServiceName, "", o)
 		} else {
-			r.Effect.Open = newCheck("", o.Node, o)
+			r.Effect.Open = newCheckPage("", o.Node, o)
 		}
 	case *source.Session:
 		r.Note, r.Effect.Open = sessions.SearchNote(o), sessions.New(o.ID, kv.NewKey)
@@ -114,7 +114,7 @@ type searchPage struct {
 	err   error
 }
 
-func newSearch(text string) *searchPage {
+func newSearchPage(text string) *searchPage {
 	p := &searchPage{text: text}
 	p.Subject = page.NewSubject("results", "Every word must occur in the name.", "")
 	p.SectionStatus = func(s *source.State) source.Status {

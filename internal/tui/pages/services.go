@@ -17,24 +17,24 @@ import (
 // servicesPage lists the services of the catalog.
 type servicesPage struct{ page.List[source.Service] }
 
-func newServices() *servicesPage {
+func newServicesPage() *servicesPage {
 	p := &servicesPage{}
 	p.Subject = page.NewSubject("services", "Register one: ctl services register -name=web -port=8080", `service:read on the service`)
 	p.SectionStatus = func(s *source.State) source.Status { return s.Services.Status }
-	p.Facts = func(env *page.Env) []string { return serviceCounts(&env.State.Services) }
-	p.Details = describeService
+	p.Facts = func(env *page.Env) []string { return serviceCountFacts(&env.State.Services) }
+	p.Details = addServiceDetails
 	p.IsProblem = func(s *source.Service) bool { return s.Counted && s.Health() != api.Passing }
 	p.Table = ui.NewTable(func(s *source.Service) string { return s.Name },
 		ui.Column[source.Service]{Title: "Service", Max: 60, Cell: func(s *source.Service) ui.Cell { return ui.Cell{Text: s.Name} }},
 		page.HealthColumn("Health", (*source.Service).Health),
-		ui.Column[source.Service]{Title: "Healthy", Drop: 3, Cell: healthyInstances, Compare: func(a, b *source.Service) int { return cmp.Compare(a.Passing+a.Warning, b.Passing+b.Warning) }},
-		sinceColumn(&p.Now, func(s *source.Service) *source.Check {
+		ui.Column[source.Service]{Title: "Healthy", Drop: 3, Cell: healthyInstancesCell, Compare: func(a, b *source.Service) int { return cmp.Compare(a.Passing+a.Warning, b.Passing+b.Warning) }},
+		failingSinceColumn(&p.Now, func(s *source.Service) *source.Check {
 			if s.IsProxyFailing() {
 				return s.Proxy.Worst
 			}
 			return s.Worst
 		}),
-		reasonColumn(serviceReason),
+		reasonColumn(serviceFailureReason),
 		ui.Column[source.Service]{Title: "Tags", Elastic: true, Drop: 6, Max: 60, Cell: func(s *source.Service) ui.Cell { return ui.Cell{Text: strings.Join(s.Tags, ",")} }},
 		wideOnly(page.CountColumn("Passing", 7, ui.Passing, func(s *source.Service) (int, bool) { return s.Passing, s.Counted })),
 		wideOnly(page.CountColumn("Warning", 7, ui.Warning, func(s *source.Service) (int, bool) { return s.Warning, s.Counted })),
@@ -61,12 +61,12 @@ func (p *servicesPage) Update(env *page.Env) {
 		p.Table.Set(source.FoldProxies(s.Rows)) // fast path for the common case: this runs for each displayed change
 		return
 	}
-	p.Table.Set(sortWorstFirst(source.FoldProxies(s.Rows), serviceRank))
+	p.Table.Set(sortWorstFirst(source.FoldProxies(s.Rows), serviceSeverityRank))
 }
 func (p *servicesPage) Data(*page.Env) any { return p.VisibleRows() }
 
-// serviceRank returns the rank of a service in the list: first those without a healthy instance.
-func serviceRank(s *source.Service) int {
+// serviceSeverityRank returns the rank of a service in the list: first those without a healthy instance.
+func serviceSeverityRank(s *source.Service) int {
 	rank := format.SeverityRank(s.Health())
 	if rank == 0 && s.Passing+s.Warning == 0 {
 		return 0
@@ -74,8 +74,8 @@ func serviceRank(s *source.Service) int {
 	return rank + 1
 }
 
-// serviceReason returns the reason of the worst check, or the number of instances in maintenance.
-func serviceReason(s *source.Service) string {
+// serviceFailureReason returns the reason of the worst check, or the number of instances in maintenance.
+func serviceFailureReason(s *source.Service) string {
 	if s.IsProxyFailing() {
 		return "proxy: " + cmp.Or(checkReason(s.Proxy.Worst), s.Proxy.Health())
 	}
@@ -90,8 +90,8 @@ func (p *servicesPage) WatchTarget() page.WatchTarget {
 	return page.WatchTarget{Service: p.Table.SelectedID()}
 }
 
-// healthyInstances returns how many instances of a service are healthy.
-func healthyInstances(s *source.Service) ui.Cell {
+// healthyInstancesCell returns how many instances of a service are healthy.
+func healthyInstancesCell(s *source.Service) ui.Cell {
 	switch {
 	case !s.Counted && s.Instances == 0:
 		return ui.Cell{Text: "-", Level: ui.Faint}
@@ -103,8 +103,8 @@ func healthyInstances(s *source.Service) ui.Cell {
 	return ui.Cell{Text: strconv.Itoa(s.Passing+s.Warning) + " of " + strconv.Itoa(s.Instances)}
 }
 
-// serviceCounts returns the number of services by status.
-func serviceCounts(s *source.Services) []string {
+// serviceCountFacts returns the number of services by status.
+func serviceCountFacts(s *source.Services) []string {
 	pairs := []string{"services", format.Plural(len(s.Rows), "service"),
 		"passing", format.NumberCell(uint64(s.Passing)).Text, "warning", format.NumberCell(uint64(s.Warning)).Text, "critical", format.NumberCell(uint64(s.Critical)).Text}
 	if s.Maintenance > 0 {
@@ -122,7 +122,7 @@ func (p *servicesPage) Do(env *page.Env, a ui.Action) page.Effect {
 	return p.DoOnSelected(env, a, func(s *source.Service) page.Effect {
 		switch a {
 		case ui.Open:
-			return page.Effect{Open: newService(s.Name)}
+			return page.Effect{Open: newServicePage(s.Name)}
 		case ui.ShowTopology:
 			return page.Effect{Open: mesh.New(s.Name)}
 		case ui.CopyValue:
@@ -143,28 +143,28 @@ type servicePage struct {
 	name string
 }
 
-func newService(name string) *servicePage {
+func newServicePage(name string) *servicePage {
 	p := &servicePage{name: name}
 	p.Subject = page.NewSubject("instances of "+name, "The service is not registered, or no longer; "+"it shows here as soon as it is.", `service:read on "`+name+`"`)
-	p.SectionStatus, p.Facts, p.FactsMinHeight = p.sectionStatus, p.factPairs, 12
-	p.Details = describeInstance
+	p.SectionStatus, p.Facts, p.FactsMinHeight = p.loadStatus, p.factPairs, 12
+	p.Details = addInstanceDetails
 	p.IsProblem = func(i *source.Instance) bool { return i.Health != api.Passing }
-	p.Table = ui.NewTable(instanceID,
+	p.Table = ui.NewTable(instanceRowID,
 		ui.Column[source.Instance]{Title: "Node", Cell: func(i *source.Instance) ui.Cell { return ui.Cell{Text: i.Node} }},
 		page.HealthColumn("Health", func(i *source.Instance) string { return i.Health }),
 		ui.Column[source.Instance]{Title: "Instance", Drop: 4, Cell: func(i *source.Instance) ui.Cell { return ui.Cell{Text: i.ID} }},
 		ui.Column[source.Instance]{Title: "Address", Drop: 5, Max: 48, Cell: func(i *source.Instance) ui.Cell { return ui.Cell{Text: i.Endpoint()} }},
-		ui.Column[source.Instance]{Title: "Checks", Drop: 3, Right: true, Cell: func(i *source.Instance) ui.Cell { return checkCount(i.Checks) }},
-		reasonColumn(func(i *source.Instance) string { return worstReason(i.Checks) }),
+		ui.Column[source.Instance]{Title: "Checks", Drop: 3, Right: true, Cell: func(i *source.Instance) ui.Cell { return passingChecksCell(i.Checks) }},
+		reasonColumn(func(i *source.Instance) string { return worstCheckReason(i.Checks) }),
 		ui.Column[source.Instance]{Title: "Tags", Elastic: true, Drop: 8, Wide: true, Cell: func(i *source.Instance) ui.Cell { return ui.Cell{Text: strings.Join(i.Tags, ",")} }},
 	)
 	return p
 }
 
-func instanceID(i *source.Instance) string { return i.Node + "/" + i.ID }
+func instanceRowID(i *source.Instance) string { return i.Node + "/" + i.ID }
 
-// checkCount returns the number of passing checks and of all checks.
-func checkCount(checks []*source.Check) ui.Cell {
+// passingChecksCell returns the number of passing checks and of all checks.
+func passingChecksCell(checks []*source.Check) ui.Cell {
 	pass := 0
 	for _, c := range checks {
 		if c.Status == api.Passing {
@@ -174,8 +174,8 @@ func checkCount(checks []*source.Check) ui.Cell {
 	return ui.Cell{Text: strconv.Itoa(pass) + "/" + strconv.Itoa(len(checks))}
 }
 
-// worstReason returns the reason of the worst check, which is the first.
-func worstReason(checks []*source.Check) string {
+// worstCheckReason returns the reason of the worst check, which is the first.
+func worstCheckReason(checks []*source.Check) string {
 	if len(checks) == 0 || checks[0].Status == api.Passing {
 		return ""
 	}
@@ -191,8 +191,8 @@ func (p *servicePage) Interest() source.Interest {
 func (p *servicePage) Versions(s *source.State) [4]uint64 { return [4]uint64{s.Service.Version} }
 func (p *servicePage) Data(*page.Env) any                 { return p.VisibleRows() }
 
-// sectionStatus returns the section's status, or Loading while the section contains another service.
-func (p *servicePage) sectionStatus(s *source.State) source.Status {
+// loadStatus returns the section's status, or Loading while the section contains another service.
+func (p *servicePage) loadStatus(s *source.State) source.Status {
 	if s.Service.Name != p.name {
 		return source.Status{Phase: source.Loading}
 	}
@@ -253,7 +253,7 @@ func (p *servicePage) Do(env *page.Env, a ui.Action) page.Effect {
 	switch a {
 	case ui.Open:
 		if r, ok := p.Table.Selected(); ok {
-			return page.Effect{Open: newInstance(r.Service, r.Node, r.ID)}
+			return page.Effect{Open: newInstancePage(r.Service, r.Node, r.ID)}
 		}
 		return page.NoSelectionMessage(p.Table)
 	case ui.CopyValue:
@@ -265,24 +265,24 @@ func (p *servicePage) Do(env *page.Env, a ui.Action) page.Effect {
 
 // doInstanceAction executes an action on instances, for all pages that list instances. all are the service's instances,
 // from which the impact is determined.
-func doInstanceAction(env *page.Env, a ui.Action, rows, all []*source.Instance, unmark func()) page.Effect {
+func doInstanceAction(env *page.Env, a ui.Action, selected, all []*source.Instance, unmark func()) page.Effect {
 	switch a {
 	case ui.CopyCtl:
-		r := rows[0]
+		r := selected[0]
 		return page.Effect{Copy: shellquote.FormatCommand("dash", "services/"+r.Service+"/"+r.Node+"/"+r.ID), CopyLabel: "command"}
 	case ui.Maintain:
-		return toggleInstanceMaintenance(env, rows[0])
+		return toggleInstanceMaintenance(env, selected[0])
 	case ui.Delete:
 		if env.ReadOnlyReason != "" {
 			return page.ReadOnlyWarning(env.ReadOnlyReason)
 		}
 		var names []string
 		var actions []source.Action
-		for _, r := range rows {
+		for _, r := range selected {
 			names = append(names, r.ID+" of "+r.Service+" on "+r.Node+" ("+r.Health+")")
 			actions = append(actions, source.DeregisterService{Node: r.Node, ID: r.ID, Local: r.Node == env.State.Connection.Agent.Node})
 		}
-		e := page.ConfirmActions(env, "Deregister", names, []string{describeRemainingInstances(rows, all), "a service from a file comes back when its agent is reloaded or restarted"}, actions...)
+		e := page.ConfirmActions(env, "Deregister", names, []string{describeRemainingInstances(selected, all), "a service from a file comes back when its agent is reloaded or restarted"}, actions...)
 		e.Unselect = unmark
 		return e
 	default:
@@ -292,21 +292,21 @@ func doInstanceAction(env *page.Env, a ui.Action, rows, all []*source.Instance, 
 
 // describeRemainingInstances describes the service's instances that remain after rows are removed. all is nil if its
 // instances are unknown.
-func describeRemainingInstances(rows, all []*source.Instance) string {
+func describeRemainingInstances(removing, all []*source.Instance) string {
 	if all == nil {
-		return format.Plural(len(rows), "instance") + " (" + formatHealthCounts(rows) + ") of " + rows[0].Service
+		return format.Plural(len(removing), "instance") + " (" + formatHealthCounts(removing) + ") of " + removing[0].Service
 	}
 	removed := map[string]bool{}
-	for _, r := range rows {
-		removed[instanceID(r)] = true
+	for _, r := range removing {
+		removed[instanceRowID(r)] = true
 	}
 	var rest []*source.Instance
 	for _, i := range all {
-		if !removed[instanceID(i)] {
+		if !removed[instanceRowID(i)] {
 			rest = append(rest, i)
 		}
 	}
-	text := format.Plural(len(rows), "instance") + " (" + formatHealthCounts(rows) + ") of " + rows[0].Service
+	text := format.Plural(len(removing), "instance") + " (" + formatHealthCounts(removing) + ") of " + removing[0].Service
 	if len(rest) == 0 {
 		return text + "; none is left"
 	}

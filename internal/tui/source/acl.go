@@ -14,7 +14,7 @@ type ACL struct {
 	// Off means that ACLs are disabled: every request is allowed.
 	Off bool
 	// Rows are the tokens, roles and policies, in that order, each sorted by name. If the dashboard's token is not
-	// allowed to list them, it is the only row, and Lacks is the missing permission.
+	// allowed to list them, it is the only row, and MissingPermission names the missing permission.
 	Rows              []*ACLObject
 	MissingPermission string
 	// OwnAccessorID is the accessor ID of the dashboard's token, or "" if unknown.

@@ -92,11 +92,11 @@ func formatKeyValueArgs(key string, value []byte) string {
 	}
 }
 
-func formatCASFlags(unconditional bool, index uint64) string {
+func formatCASFlags(unconditional bool, modifyIndex uint64) string {
 	if unconditional {
 		return ""
 	}
-	return fmt.Sprintf("-cas -modify-index=%d", index)
+	return fmt.Sprintf("-cas -modify-index=%d", modifyIndex)
 }
 
 // Command implements Action.

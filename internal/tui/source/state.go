@@ -356,8 +356,8 @@ type Cluster struct {
 	Peers                    []*Peer // the leader first, then by name
 	// Voting is the state of the voters, evaluated as by `ctl doctor` and `ctl check`. It is nil until known.
 	Voting *health.Servers
-	// Healthy is autopilot's result. Judged reports whether there is one yet, because the leader checks the servers
-	// only periodically.
+	// Healthy is autopilot's result. HealthKnown reports whether there is one yet, because the leader checks the
+	// servers only periodically.
 	Healthy     bool
 	HealthKnown bool `json:"Judged"`
 	// AutopilotRead means that the autopilot request has completed, even if there is no result.
@@ -528,7 +528,7 @@ func (s *Service) Health() string {
 	if s.IsProxyFailing() {
 		return s.Proxy.Health()
 	}
-	return statusFromCounts(s.Warning, s.Critical, s.Counted)
+	return healthFromCounts(s.Warning, s.Critical, s.Counted)
 }
 
 // IsProxyFailing reports whether Proxy is less healthy than the instances. A sidecar also fails with its instance, so
@@ -544,7 +544,7 @@ func (s *Service) IsDown() bool {
 	return s.Counted && c.IsDown()
 }
 
-func statusFromCounts(warning, critical int, counted bool) string {
+func healthFromCounts(warning, critical int, counted bool) string {
 	switch {
 	case !counted:
 		return ""
@@ -770,7 +770,7 @@ func (n *Node) Health() string {
 	if c := n.Worst; c != nil && c.ServiceID == "" {
 		return c.Status
 	}
-	return statusFromCounts(0, 0, n.Counted)
+	return healthFromCounts(0, 0, n.Counted)
 }
 
 // NodeDetail is the node in Interest.Node with its services and checks.

@@ -41,13 +41,13 @@ var _ source.Feed = (*Feed)(nil)
 
 // NewFeed returns a feed with a state.
 func NewFeed(s *source.State) *Feed {
-	f := &Feed{state: withDerivedFields(s), changed: make(chan struct{}, 1)}
+	f := &Feed{state: fillDerivedFields(s), changed: make(chan struct{}, 1)}
 	f.changed <- struct{}{}
 	return f
 }
 
-// withDerivedFields fills in the derived fields of s and returns it.
-func withDerivedFields(s *source.State) *source.State {
+// fillDerivedFields fills in the derived fields of s and returns it.
+func fillDerivedFields(s *source.State) *source.State {
 	s.Services.Down = nil
 	for _, r := range s.Services.Rows {
 		if r.IsDown() {
@@ -61,7 +61,7 @@ func withDerivedFields(s *source.State) *source.State {
 // Set changes the state and signals it.
 func (f *Feed) Set(s *source.State) {
 	f.mu.Lock()
-	f.state = withDerivedFields(s)
+	f.state = fillDerivedFields(s)
 	f.mu.Unlock()
 	select {
 	case f.changed <- struct{}{}:
@@ -83,7 +83,7 @@ func (f *Feed) StateAt(at time.Time) *source.State {
 		s.AsOf = at
 		return &s
 	}
-	s := *withDerivedFields(f.History[max(0, f.countStatesUntil(at)-1)])
+	s := *fillDerivedFields(f.History[max(0, f.countStatesUntil(at)-1)])
 	if at.After(s.AsOf) {
 		s.AsOf = at
 	}

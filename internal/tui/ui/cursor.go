@@ -16,37 +16,37 @@ type cursor struct {
 }
 
 // resize sets the size of the visible part in a list of n lines.
-func (c *cursor) resize(width, size, n int) {
+func (c *cursor) resize(width, height, numLines int) {
 	c.width = width
 	if c.size == 0 {
 		c.top = 0 // before the first render, the number of lines above the selection was unknown
 	}
-	if c.size != size {
-		c.size = size
-		c.clampToList(n)
+	if c.size != height {
+		c.size = height
+		c.clampAndScrollIntoView(numLines)
 	}
 }
 
 // lineAtPoint returns the line at a position in the last render of an n-line list, where y is 1 for the first visible
 // line. ok is false outside the lines.
-func (c *cursor) lineAtPoint(x, y, n int) (line int, ok bool) {
+func (c *cursor) lineAtPoint(x, y, numLines int) (line int, ok bool) {
 	line = c.top + y - 1
-	return line, x < c.width && y >= 1 && y <= c.size && line < n
+	return line, x < c.width && y >= 1 && y <= c.size && line < numLines
 }
 
-// trackSelection updates the cursor for a list of n lines with the given IDs. exists reports whether the selected
+// relocateSelection updates the cursor for a list of n lines with the given IDs. exists reports whether the selected
 // object is in the data, even if hidden. If possible, the object stays on the same screen line, unless the first line
 // is visible, in which case that stays visible.
-func (c *cursor) trackSelection(n int, id func(i int) string, exists func(id string) bool) {
-	if c.id == "" && !c.moved && n > 0 {
-		c.id, c.line, c.shown = id(0), 0, true
+func (c *cursor) relocateSelection(numLines int, idAt func(i int) string, exists func(idAt string) bool) {
+	if c.id == "" && !c.moved && numLines > 0 {
+		c.id, c.line, c.shown = idAt(0), 0, true
 	}
 	line := c.line - c.top
 	c.shown = false
 	if c.id != "" {
-		if c.line < n && id(c.line) == c.id {
+		if c.line < numLines && idAt(c.line) == c.id {
 			c.shown = true
-		} else if i := findLineByID(n, id, c.id, c.line); i >= 0 {
+		} else if i := findLineByID(numLines, idAt, c.id, c.line); i >= 0 {
 			c.line, c.shown = i, true
 			if c.top > 0 {
 				c.top = i - line
@@ -54,25 +54,25 @@ func (c *cursor) trackSelection(n int, id func(i int) string, exists func(id str
 		}
 		c.deleted = !c.shown && !exists(c.id)
 	}
-	c.clampToList(n)
+	c.clampAndScrollIntoView(numLines)
 }
 
 // findLineByID searches outward from near, because most changes move objects by only a few lines.
-func findLineByID(n int, id func(i int) string, want string, near int) int {
-	near = min(near, n-1)
-	for d := range n {
-		if hi := near + d; hi < n && id(hi) == want {
+func findLineByID(numLines int, idAt func(i int) string, want string, near int) int {
+	near = min(near, numLines-1)
+	for d := range numLines {
+		if hi := near + d; hi < numLines && idAt(hi) == want {
 			return hi
 		}
-		if lo := near - d; lo >= 0 && id(lo) == want {
+		if lo := near - d; lo >= 0 && idAt(lo) == want {
 			return lo
 		}
 	}
 	return -1
 }
 
-func (c *cursor) clampToList(n int) {
-	c.line = max(0, min(c.line, n-1))
+func (c *cursor) clampAndScrollIntoView(numLines int) {
+	c.line = max(0, min(c.line, numLines-1))
 	size := max(1, c.size)
 	if c.line < c.top {
 		c.top = c.line
@@ -80,49 +80,49 @@ func (c *cursor) clampToList(n int) {
 	if c.line >= c.top+size {
 		c.top = c.line - size + 1
 	}
-	c.top = max(0, min(c.top, n-size))
+	c.top = max(0, min(c.top, numLines-size))
 }
 
 // moveBy selects the line d lines below, or above. If no object is selected, the first movement only
 // selects the current line, so that the operator sees the selection before acting on it.
-func (c *cursor) moveBy(d, n int, id func(i int) string) {
-	if n == 0 {
+func (c *cursor) moveBy(delta, numLines int, idAt func(i int) string) {
+	if numLines == 0 {
 		return
 	}
 	to := c.line
 	if c.shown {
-		to += d
+		to += delta
 	}
-	c.selectLine(to, n, id)
+	c.selectLine(to, numLines, idAt)
 }
 
 // selectLine selects line i, or the nearest one.
-func (c *cursor) selectLine(i, n int, id func(i int) string) {
-	if n == 0 {
+func (c *cursor) selectLine(i, numLines int, idAt func(i int) string) {
+	if numLines == 0 {
 		return
 	}
 	c.moved, c.deleted, c.shown = true, false, true
-	c.line = max(0, min(i, n-1))
-	c.id = id(c.line)
-	c.clampToList(n)
+	c.line = max(0, min(i, numLines-1))
+	c.id = idAt(c.line)
+	c.clampAndScrollIntoView(numLines)
 }
 
 // handleMovement executes a movement action. It returns false for other actions.
-func (c *cursor) handleMovement(a Action, n int, id func(i int) string) bool {
+func (c *cursor) handleMovement(a Action, numLines int, idAt func(i int) string) bool {
 	page := max(1, c.size-1)
 	switch a {
 	case Up:
-		c.moveBy(-1, n, id)
+		c.moveBy(-1, numLines, idAt)
 	case Down:
-		c.moveBy(1, n, id)
+		c.moveBy(1, numLines, idAt)
 	case PageUp:
-		c.moveBy(-page, n, id)
+		c.moveBy(-page, numLines, idAt)
 	case PageDown:
-		c.moveBy(page, n, id)
+		c.moveBy(page, numLines, idAt)
 	case Home:
-		c.selectLine(0, n, id)
+		c.selectLine(0, numLines, idAt)
 	case End:
-		c.selectLine(n-1, n, id)
+		c.selectLine(numLines-1, numLines, idAt)
 	default:
 		return false
 	}
@@ -130,8 +130,8 @@ func (c *cursor) handleMovement(a Action, n int, id func(i int) string) bool {
 }
 
 // scrollBy moves the visible part by d lines. The selection only moves if it would become invisible.
-func (c *cursor) scrollBy(d, n int, id func(i int) string) {
-	top := max(0, min(c.top+d, n-max(1, c.size)))
+func (c *cursor) scrollBy(delta, numLines int, idAt func(i int) string) {
+	top := max(0, min(c.top+delta, numLines-max(1, c.size)))
 	if !c.shown {
 		c.top = top
 		return
@@ -139,6 +139,6 @@ func (c *cursor) scrollBy(d, n int, id func(i int) string) {
 	at := max(top, min(c.line, top+max(1, c.size)-1))
 	c.top = top
 	if at != c.line {
-		c.selectLine(at, n, id)
+		c.selectLine(at, numLines, idAt)
 	}
 }

@@ -328,8 +328,8 @@ func (a *InputDialog) PlainLines() []string {
 	return []string{a.Question, a.Hint}
 }
 
-// RenderBox draws a frame with a title around lines. Lines are padded to the longest one, and cut after
-// max cells.
+// RenderBox draws a frame with a title around lines. Lines are padded to the longest one; the frame is at most maxWidth
+// cells wide.
 func RenderBox(th *Theme, title string, lines []string, maxWidth int) []string {
 	g := &th.Glyphs
 	inner := Width(title) + 4

@@ -38,8 +38,8 @@ func ParseFilter(text string) Filter {
 	return f
 }
 
-func cutOperator(s, sign string) (rest string, found bool) {
-	rest = strings.TrimPrefix(s, sign)
+func cutOperator(s, prefix string) (rest string, found bool) {
+	rest = strings.TrimPrefix(s, prefix)
 	return rest, len(rest) < len(s)
 }
 

@@ -29,8 +29,8 @@ type Input struct {
 	completionIndex int
 }
 
-// textField returns the field that holds the text and the cursor.
-func (in *Input) textField() *textinput.Model {
+// ensureTextField returns the field that holds the text and the cursor.
+func (in *Input) ensureTextField() *textinput.Model {
 	if in.field == nil {
 		f := textinput.New()
 		f.Prompt = ""
@@ -45,19 +45,19 @@ func (in *Input) textField() *textinput.Model {
 }
 
 func (in *Input) updateField(msg tea.Msg) {
-	f := in.textField()
+	f := in.ensureTextField()
 	*f, _ = f.Update(msg) // its commands only blink the cursor and read the clipboard
 	in.completions = nil
 }
 
 // Set replaces the text and moves the cursor to its end.
 func (in *Input) Set(text string) {
-	in.textField().Reset()
+	in.ensureTextField().Reset()
 	in.Insert(text)
 }
 
 // Text returns the text.
-func (in *Input) Text() string { return in.textField().Value() }
+func (in *Input) Text() string { return in.ensureTextField().Value() }
 
 // Insert inserts text at the cursor. Line breaks become spaces, and other control characters are dropped.
 func (in *Input) Insert(text string) { in.updateField(tea.PasteMsg{Content: Sanitize(text)}) }
@@ -76,7 +76,7 @@ func (in *Input) HandleKey(key, text string) bool {
 	case "down":
 		in.moveInHistory(-1)
 	case "tab":
-		in.nextCompletion()
+		in.applyNextCompletion()
 	default:
 		if text == "" || strings.ContainsFunc(text, unicode.IsControl) {
 			return false
@@ -87,8 +87,8 @@ func (in *Input) HandleKey(key, text string) bool {
 }
 
 // moveInHistory replaces the text with an older or newer line from the history.
-func (in *Input) moveInHistory(d int) {
-	pos := max(0, min(in.historyPos+d, len(in.History)))
+func (in *Input) moveInHistory(stepsBack int) {
+	pos := max(0, min(in.historyPos+stepsBack, len(in.History)))
 	if pos == in.historyPos {
 		return
 	}
@@ -103,8 +103,8 @@ func (in *Input) moveInHistory(d int) {
 	in.Set(in.History[len(in.History)-pos])
 }
 
-// nextCompletion replaces the text with its next completion.
-func (in *Input) nextCompletion() {
+// applyNextCompletion replaces the text with its next completion.
+func (in *Input) applyNextCompletion() {
 	if in.Complete == nil {
 		return
 	}
@@ -128,7 +128,7 @@ func (in *Input) View(width int) (text string, cursor int) {
 	if width <= 1 {
 		return "", 0
 	}
-	f := in.textField()
+	f := in.ensureTextField()
 	f.SetWidth(width - 1)     // the cursor needs a cell after the text
 	f.SetCursor(f.Position()) // scrolls to the cursor
 	return Truncate(strings.TrimRight(ansi.Strip(f.View()), " "), width, ""), f.Cursor().X

@@ -172,13 +172,13 @@ func (t *Table[T]) filterAndSort() {
 	exists := func(id string) bool {
 		return slices.ContainsFunc(t.rows, func(r *T) bool { return t.id(r) == id })
 	}
-	t.cur.trackSelection(t.Len(), t.idAt, exists)
+	t.cur.relocateSelection(t.Len(), t.idAt, exists)
 	if t.cur.deleted && !t.cur.moved && t.Len() > 0 {
 		t.cur.id = "" // the operator had not selected it, so the first row is selected again
-		t.cur.trackSelection(t.Len(), t.idAt, exists)
+		t.cur.relocateSelection(t.Len(), t.idAt, exists)
 	}
 	if len(t.marks) > 0 {
-		t.dropDeletedMarks()
+		t.unmarkDeletedRows()
 	}
 }
 
@@ -218,7 +218,7 @@ func (t *Table[T]) sortRows() {
 	})
 }
 
-func (t *Table[T]) dropDeletedMarks() {
+func (t *Table[T]) unmarkDeletedRows() {
 	existing := make(map[string]bool, len(t.marks))
 	for _, r := range t.rows {
 		if id := t.id(r); t.marks[id] {
@@ -274,7 +274,7 @@ func (t *Table[T]) DeletedSelection() string {
 // Select selects an object, which may be added later.
 func (t *Table[T]) Select(id string) {
 	t.cur.id, t.cur.moved, t.cur.deleted, t.cur.shown = id, true, false, false
-	t.cur.trackSelection(t.Len(), t.idAt, func(string) bool { return true })
+	t.cur.relocateSelection(t.Len(), t.idAt, func(string) bool { return true })
 }
 
 // EnsureSelection selects the first row if no visible one is selected.
@@ -405,7 +405,7 @@ func (t *Table[T]) View(th *Theme, width, height int) []string {
 	rows := max(0, height-1)
 	t.cur.resize(width, rows, t.Len())
 	first, last := t.cur.top, min(t.cur.top+rows, t.Len())
-	cells := t.measureCells(first, last)
+	cells := t.cellsAndGrowWidths(first, last)
 	t.layoutColumns(width)
 	out := make([]string, 0, height)
 	var b strings.Builder
@@ -419,11 +419,11 @@ func (t *Table[T]) View(th *Theme, width, height int) []string {
 	return out
 }
 
-// measureCells returns the cells of the rows from first to last, and widens columns if necessary.
+// cellsAndGrowWidths returns the cells of the rows from first to last, and widens columns if necessary.
 // Columns never become narrower, so that the table does not change while it is scrolled.
-func (t *Table[T]) measureCells(first, last int) []Cell {
+func (t *Table[T]) cellsAndGrowWidths(firstRow, endRow int) []Cell {
 	n := len(t.columns)
-	cells := make([]Cell, max(0, last-first)*n)
+	cells := make([]Cell, max(0, endRow-firstRow)*n)
 	for c := range t.columns {
 		w := Width(t.columns[c].Title)
 		if c == t.sortBy {
@@ -431,7 +431,7 @@ func (t *Table[T]) measureCells(first, last int) []Cell {
 		}
 		t.widths[c] = max(t.widths[c], w)
 	}
-	for i := first; i < last; i++ {
+	for i := firstRow; i < endRow; i++ {
 		r := t.rowAt(i)
 		for c := range t.columns {
 			cell := t.columns[c].Cell(r)
@@ -441,7 +441,7 @@ func (t *Table[T]) measureCells(first, last int) []Cell {
 				w += 2
 			}
 			t.widths[c] = max(t.widths[c], min(w, t.maxColumnWidth(c)))
-			cells[(i-first)*n+c] = cell
+			cells[(i-firstRow)*n+c] = cell
 		}
 	}
 	return cells

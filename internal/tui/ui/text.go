@@ -22,15 +22,15 @@ func isPrintableASCII(s string) bool {
 
 // Width returns the number of cells of s, which may contain styles.
 func Width(s string) int {
-	if w, ok := simpleWidth(s); ok {
+	if w, ok := fastPathWidth(s); ok {
 		return w
 	}
 	return ansi.StringWidth(s)
 }
 
-// simpleWidth returns the number of cells in s if it consists of ASCII characters, color sequences and the dashboard's
+// fastPathWidth returns the number of cells in s if it consists of ASCII characters, color sequences and the dashboard's
 // symbols. Almost all lines do, and their width is needed for each frame.
-func simpleWidth(s string) (w int, ok bool) {
+func fastPathWidth(s string) (w int, ok bool) {
 	for i := 0; i < len(s); {
 		switch c := s[i]; {
 		case c >= 0x20 && c <= 0x7e:
@@ -129,18 +129,18 @@ func Spaces(n int) string {
 }
 
 // writePadded writes s in exactly n cells: truncated, or padded on the right or, if right is set, on the left.
-func writePadded(b *strings.Builder, s string, n int, right bool, ellipsis string) {
+func writePadded(b *strings.Builder, s string, width int, alignRight bool, ellipsis string) {
 	w := Width(s)
-	if w > n {
-		s = Truncate(s, n, ellipsis)
+	if w > width {
+		s = Truncate(s, width, ellipsis)
 		w = Width(s)
 	}
-	if right {
-		b.WriteString(Spaces(n - w))
+	if alignRight {
+		b.WriteString(Spaces(width - w))
 	}
 	b.WriteString(s)
-	if !right {
-		b.WriteString(Spaces(n - w))
+	if !alignRight {
+		b.WriteString(Spaces(width - w))
 	}
 }
 

@@ -30,7 +30,7 @@ func TestWidthOfSymbols(t *testing.T) {
 			}
 			s += parts[i]
 		}
-		w, ok := simpleWidth(s)
+		w, ok := fastPathWidth(s)
 		if want := ansi.StringWidth(s); ok && w != want {
 			t.Fatalf("%q takes %d cells, want %d", s, w, want)
 		}

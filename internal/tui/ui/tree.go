@@ -70,13 +70,13 @@ func (t *Tree) rebuildLines() {
 	if t.cur.id == "" && len(t.flat) > 0 && t.flat[0].note {
 		return // there is no node to select yet
 	}
-	t.cur.trackSelection(len(t.flat), t.idAt, t.nodeExists)
+	t.cur.relocateSelection(len(t.flat), t.idAt, t.nodeExists)
 	t.saveSelectedParent()
 }
 
-// skipNotes moves the selection from a note to the next node in the direction of movement, or back to the previous
+// moveSelectionOffNote moves the selection from a note to the next node in the direction of movement, or back to the previous
 // selection if there is none. That node may not be visible while its parent is loading.
-func (t *Tree) skipNotes(before cursor) {
+func (t *Tree) moveSelectionOffNote(before cursor) {
 	step := 1
 	if t.cur.line < before.line {
 		step = -1
@@ -214,14 +214,14 @@ func (t *Tree) Filter() string { return t.filter.String() }
 // Toggle opens or closes the branch.
 func (t *Tree) Toggle(id string) {
 	if t.open[id] {
-		t.closeBranch(id)
+		t.collapseBranch(id)
 		return
 	}
 	t.open[id] = true
 	t.rebuildLines()
 }
 
-func (t *Tree) closeBranch(id string) {
+func (t *Tree) collapseBranch(id string) {
 	for i := range t.flat {
 		if t.flat[i].ID == id && t.isInsideBranch(t.cur.line, i) {
 			t.cur.selectLine(i, len(t.flat), t.idAt)
@@ -232,12 +232,12 @@ func (t *Tree) closeBranch(id string) {
 }
 
 // isInsideBranch reports whether line i is inside the branch on line branch.
-func (t *Tree) isInsideBranch(i, branch int) bool {
-	if i <= branch || i >= len(t.flat) {
+func (t *Tree) isInsideBranch(lineIndex, branchLine int) bool {
+	if lineIndex <= branchLine || lineIndex >= len(t.flat) {
 		return false
 	}
-	for k := branch + 1; k <= i; k++ {
-		if t.flat[k].depth <= t.flat[branch].depth {
+	for k := branchLine + 1; k <= lineIndex; k++ {
+		if t.flat[k].depth <= t.flat[branchLine].depth {
 			return false
 		}
 	}
@@ -250,7 +250,7 @@ func (t *Tree) Do(a Action) bool {
 	before := t.cur
 	defer func() {
 		if len(t.flat) > 0 {
-			t.skipNotes(before)
+			t.moveSelectionOffNote(before)
 		}
 		t.saveSelectedParent()
 	}()
@@ -268,7 +268,7 @@ func (t *Tree) Do(a Action) bool {
 		}
 	case Left:
 		if ok && n.Branch && t.open[n.ID] {
-			t.closeBranch(n.ID)
+			t.collapseBranch(n.ID)
 			break
 		}
 		for i := t.cur.line - 1; t.cur.shown && i >= 0; i-- {
@@ -364,7 +364,7 @@ func (t *Tree) View(th *Theme, width, height int) []string {
 	return out
 }
 
-func (t *Tree) renderLine(b *strings.Builder, th *Theme, i, label, columns int) {
+func (t *Tree) renderLine(b *strings.Builder, th *Theme, i, labelWidth, numColumns int) {
 	l := &t.flat[i]
 	marked, selected := t.marks[l.ID], t.cur.shown && t.cur.line == i
 	base := th.Cell(None, marked, selected)
@@ -381,8 +381,8 @@ func (t *Tree) renderLine(b *strings.Builder, th *Theme, i, label, columns int) 
 	if l.note {
 		style = th.Cell(l.level, marked, selected)
 	}
-	b.WriteString(style.Render(Pad(text, label, th.Glyphs.Ellipsis)))
-	for c := range columns {
+	b.WriteString(style.Render(Pad(text, labelWidth, th.Glyphs.Ellipsis)))
+	for c := range numColumns {
 		var cell Cell
 		if c < len(l.Cells) {
 			cell = l.Cells[c]

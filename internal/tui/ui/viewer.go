@@ -47,7 +47,7 @@ func (v *Viewer) SetFilter(text string) {
 // Filter returns the text of the filter.
 func (v *Viewer) Filter() string { return v.filter.String() }
 
-func (v *Viewer) reflowLines(width int) {
+func (v *Viewer) wrapAndFilterLines(width int) {
 	if v.wrapWidth == width || v.wrapWidth >= 0 && !v.wrap {
 		return
 	}
@@ -102,7 +102,7 @@ func (v *Viewer) Scroll(d int) { v.viewport.SetYOffset(v.viewport.YOffset() + d)
 func (v *Viewer) View(th *Theme, width, height int) []string {
 	v.viewport.SetWidth(width)
 	v.viewport.SetHeight(height)
-	v.reflowLines(width)
+	v.wrapAndFilterLines(width)
 	v.Scroll(0) // the last possible position depends on the height
 	// The viewport's own View breaks a line in two if it is scrolled to the middle of a wide character.
 	left, top := v.viewport.XOffset(), v.viewport.YOffset()

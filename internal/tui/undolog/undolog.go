@@ -223,7 +223,7 @@ func (p *Log) Recording(current *source.State, now time.Time) *Recording {
 		r.chunks = append(r.chunks, c.changes)
 	}
 	if e := p.serverHistory; e != nil && r.since.Equal(p.since) {
-		r.serverHistory = e.withEvents(r.state.Recent, now)
+		r.serverHistory = e.withEventsAndRetention(r.state.Recent, now)
 	}
 	return r
 }
@@ -240,8 +240,8 @@ func (p *Log) RecordingFromChanges(last *source.State, since time.Time, changes 
 // Since returns the time of the earliest state.
 func (r *Recording) Since() time.Time { return r.since }
 
-// withEvents returns a copy of the recording with the given events, and without states that are too old at now.
-func (r *Recording) withEvents(events source.Recent, now time.Time) *Recording {
+// withEventsAndRetention returns a copy of the recording with the given events, and without states that are too old at now.
+func (r *Recording) withEventsAndRetention(events source.Recent, now time.Time) *Recording {
 	state, rec := *r.state, *r
 	state.Recent, rec.state = events, &state
 	if oldest := now.Add(-source.EventRetention); oldest.After(r.since) {
@@ -276,11 +276,11 @@ const (
 	stepLength = time.Second
 )
 
-// stepBack returns the time of the change that precedes the last step up to from.
-func (r *Recording) stepBack(from time.Time) (to time.Time, ok bool) {
+// previousStepTime returns the time of the change that precedes the last step up to from.
+func (r *Recording) previousStepTime(from time.Time) (to time.Time, ok bool) {
 	if !from.After(r.since) {
 		if r.serverHistory != nil {
-			return r.serverHistory.stepBack(from)
+			return r.serverHistory.previousStepTime(from)
 		}
 		return r.since, false
 	}
@@ -306,17 +306,17 @@ func (r *Recording) stepBack(from time.Time) (to time.Time, ok bool) {
 	case r.serverHistory == nil:
 		to = r.since // before the first change
 	case newest.IsZero():
-		return r.serverHistory.stepBack(r.since)
+		return r.serverHistory.previousStepTime(r.since)
 	default:
 		to = r.serverHistory.lastChangeTime()
 	}
 	return to, !newest.IsZero() && last.After(r.since)
 }
 
-// stepForward returns the time at which the first step after from is complete.
-func (r *Recording) stepForward(from time.Time) (to time.Time, ok bool) {
+// nextStepTime returns the time at which the first step after from is complete.
+func (r *Recording) nextStepTime(from time.Time) (to time.Time, ok bool) {
 	if r.serverHistory != nil && from.Before(r.since) {
-		if to, ok := r.serverHistory.stepForward(from); ok {
+		if to, ok := r.serverHistory.nextStepTime(from); ok {
 			return to, true
 		}
 		from = r.since
@@ -350,20 +350,20 @@ func (r *Recording) StateAt(at time.Time) *source.State {
 	state := *r.state
 	state.AsOf = at
 	u := Undo{State: &state, owned: make([]bool, r.numKinds), idleSince: map[*Section]time.Time{}}
-	u.undoChanges(r)
+	u.undoChangesAfterAsOf(r)
 	r.finish(&state)
 	return &state
 }
 
-// Step implements source.Feed.Step.
+// Step implements source.Feed.StepHistory.
 func (r *Recording) Step(from time.Time, backward bool) (to time.Time, ok bool) {
 	if from.IsZero() {
 		from = r.now
 	}
 	if backward {
-		return r.stepBack(from)
+		return r.previousStepTime(from)
 	}
-	return r.stepForward(from)
+	return r.nextStepTime(from)
 }
 
 // Undo is a State in which changes are being undone.
@@ -380,8 +380,8 @@ type Undo struct {
 // MarkReplaced records that the rows of kind k were replaced by others, in key order.
 func (u *Undo) MarkReplaced(k *Kind) { u.owned[k.index] = false }
 
-// undoChanges undoes all changes after State.AsOf.
-func (u *Undo) undoChanges(rec *Recording) {
+// undoChangesAfterAsOf undoes all changes after State.AsOf.
+func (u *Undo) undoChangesAfterAsOf(rec *Recording) {
 	at := u.State.AsOf
 	rec.walkBackward(func(c *Change) bool {
 		if c.At.After(at) {

@@ -74,11 +74,11 @@ func (s *Watcher) FindChecks(ctx context.Context, word string, found func(*sourc
 }
 
 // connectedClient returns the current connection's client. If there is none, the error mentions what.
-func (s *Watcher) connectedClient(what string) (*api.Client, error) {
+func (s *Watcher) connectedClient(resourceForError string) (*api.Client, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.client == nil || s.model.Connection.Link != source.Connected {
-		return nil, &source.Problem{Kind: source.Unreachable, Text: "cannot read " + what + ": there is no connection to an agent", At: s.now()}
+		return nil, &source.Problem{Kind: source.Unreachable, Text: "cannot read " + resourceForError + ": there is no connection to an agent", At: s.now()}
 	}
 	return s.client, nil
 }

@@ -28,7 +28,7 @@ type connection struct {
 // newConnection returns a connection that disconnect closes.
 func newConnection(s *Watcher, c *api.Client, disconnect context.CancelCauseFunc) *connection {
 	v := &connection{s: s, running: map[string]context.CancelFunc{}}
-	v.Agent = poll.Agent{Client: c, InitialRowsDone: make(chan struct{}), StartupDelay: s.cfg.StartupDelay, UpdateIf: s.updateModelIf, Disconnect: func(cause *source.Problem) { disconnect(cause) }}
+	v.Agent = poll.Agent{Client: c, InitialRowsDone: make(chan struct{}), StartupDelay: s.cfg.StartupDelay, UpdateIf: s.updateModelAndMaybeSignal, Disconnect: func(cause *source.Problem) { disconnect(cause) }}
 	v.Agent.Spawn = func(f func()) {
 		v.wg.Go(func() {
 			defer s.recoverPanic()

@@ -42,10 +42,10 @@ func memberHTTPAddress(m *source.Member, configured *url.URL) string {
 	return configured.Scheme + "://" + net.JoinHostPort(m.Address, configured.Port())
 }
 
-// pollRaftPeers polls the hosts in the Raft configuration until ctx is canceled. With a token, only they can be
+// pollTrustedFallbackHosts polls the hosts in the Raft configuration until ctx is canceled. With a token, only they can be
 // fallbacks: any client host can claim in gossip to be a server. Without HTTPS none can, because any user on a server's
 // host could listen on the port.
-func (s *Watcher) pollRaftPeers(ctx context.Context, ep api.Endpoint) {
+func (s *Watcher) pollTrustedFallbackHosts(ctx context.Context, ep api.Endpoint) {
 	if s.cfg.TokenSource == "" || s.cfg.MemberEndpoint == nil || !strings.HasPrefix(s.cfg.Endpoints[0].URL, "https://") {
 		return
 	}
@@ -99,9 +99,9 @@ func (s *Watcher) fallbackCandidates(round int) []fallbackMember {
 	return all
 }
 
-// connectToFallback uses another member until the connection is lost or a configured agent responds again. It returns
+// runFallbackConnection uses another member until the connection is lost or a configured agent responds again. It returns
 // false if no member responds.
-func (s *Watcher) connectToFallback(ctx context.Context, round int) (connected bool) {
+func (s *Watcher) runFallbackConnection(ctx context.Context, round int) (connected bool) {
 	for _, m := range s.fallbackCandidates(round) {
 		if ctx.Err() != nil {
 			return false
@@ -117,8 +117,8 @@ func (s *Watcher) connectToFallback(ctx context.Context, round int) (connected b
 	return false
 }
 
-// awaitConfiguredAgent closes the connection once a configured agent responds.
-func (v *connection) awaitConfiguredAgent(ctx context.Context, disconnect context.CancelCauseFunc) {
+// failBackWhenReachable closes the connection once a configured agent responds.
+func (v *connection) failBackWhenReachable(ctx context.Context, disconnect context.CancelCauseFunc) {
 	for poll.Sleep(ctx, failbackInterval) {
 		for _, ep := range v.s.cfg.Endpoints {
 			pingCtx, cancel := context.WithTimeout(ctx, responseTimeout)

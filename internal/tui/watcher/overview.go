@@ -71,7 +71,7 @@ func readAgentOverview(ctx context.Context, c *tuiapi.Client) *source.Overview {
 		})
 	}
 	wg.Wait()
-	addMembers(s, leader, members)
+	setLeaderAndMemberCounts(s, leader, members)
 	s.ChecksProblem = cmp.Or(problems...)
 	for _, all := range checks {
 		for _, j := range all {
@@ -86,10 +86,10 @@ func readAgentOverview(ctx context.Context, c *tuiapi.Client) *source.Overview {
 	return s
 }
 
-// addMembers counts the members and determines the name of the leader.
-func addMembers(s *source.Overview, leader string, members []*source.Member) {
-	s.Leader = leader
-	host, _, _ := net.SplitHostPort(leader)
+// setLeaderAndMemberCounts counts the members and determines the name of the leader.
+func setLeaderAndMemberCounts(s *source.Overview, leaderAddr string, members []*source.Member) {
+	s.Leader = leaderAddr
+	host, _, _ := net.SplitHostPort(leaderAddr)
 	for _, m := range members {
 		if m.State == "left" {
 			continue
@@ -98,7 +98,7 @@ func addMembers(s *source.Overview, leader string, members []*source.Member) {
 		if m.State == "alive" {
 			s.Alive++
 		}
-		if m.Server && host != "" && m.Address == host && strings.HasSuffix(leader, ":"+cmp.Or(m.Tags["port"], "8300")) {
+		if m.Server && host != "" && m.Address == host && strings.HasSuffix(leaderAddr, ":"+cmp.Or(m.Tags["port"], "8300")) {
 			s.Leader = m.Name
 		}
 	}

@@ -128,8 +128,8 @@ func (v *connection) runStream(ctx context.Context, first *openStream, topics <-
 	}
 }
 
-// subscribeQuery returns the query for topics: only changes for synced topics, all rows for the others.
-func (f *streamReader) subscribeQuery(topics []model.Topic) url.Values {
+// prepareSubscription returns the query for topics: only changes for synced topics, all rows for the others.
+func (f *streamReader) prepareSubscription(topics []model.Topic) url.Values {
 	q := url.Values{}
 	for _, t := range topics {
 		name := "topic"
@@ -154,7 +154,7 @@ func (f *streamReader) subscribeQuery(topics []model.Topic) url.Values {
 
 // consumeStream processes frames until the stream is closed or ctx is canceled. If stream is nil, it opens one.
 func (f *streamReader) consumeStream(ctx context.Context, topics []model.Topic, stream *openStream) error {
-	q := f.subscribeQuery(topics)
+	q := f.prepareSubscription(topics)
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	if stream == nil {
@@ -192,7 +192,7 @@ func (f *streamReader) consumeStream(ctx context.Context, topics []model.Topic, 
 			return &source.Problem{Kind: source.Other, Text: "unexpected data in the change stream: " + err.Error(), At: f.v.Now()}
 		}
 		frames = append(frames, frame)
-		if len(frames) >= 256 || !lineBuffered(in) {
+		if len(frames) >= 256 || !hasBufferedLine(in) {
 			watchdog.Reset(streamTimeout)
 			f.applyFrames(frames)
 			frames = frames[:0]
@@ -218,8 +218,8 @@ func (f *streamReader) allTopicsReady() bool {
 	return true
 }
 
-// lineBuffered reports whether the buffer contains another complete line.
-func lineBuffered(in *bufio.Reader) bool {
+// hasBufferedLine reports whether the buffer contains another complete line.
+func hasBufferedLine(in *bufio.Reader) bool {
 	ahead, _ := in.Peek(in.Buffered()) // the size is that of the buffered data, so there is no error
 	return bytes.IndexByte(ahead, '\n') >= 0
 }

@@ -56,13 +56,13 @@ func New(cfg Config) (*Watcher, error) {
 	s.timer.Stop()
 	c := s.model.Connection
 	c.Since, c.Context, c.Datacenter = s.now(), cfg.Context, cfg.Datacenter
-	c.Address, c.Others = s.endpointAddresses(0)
+	c.Address, c.Others = s.endpointAndAlternates(0)
 	c.SetReadOnly(cfg.ReadOnly)
 	return s, nil
 }
 
-// endpointAddresses returns the address of the i-th endpoint, and the others.
-func (s *Watcher) endpointAddresses(i int) (address string, others []string) {
+// endpointAndAlternates returns the address of the i-th endpoint, and the others.
+func (s *Watcher) endpointAndAlternates(i int) (address string, others []string) {
 	for j, e := range s.cfg.Endpoints {
 		if j != i {
 			others = append(others, e.Name)
@@ -84,15 +84,15 @@ func (s *Watcher) Changed() <-chan struct{} { return s.changed }
 
 // updateModel changes the model and signals it.
 func (s *Watcher) updateModel(change func(m *model.Model)) {
-	s.updateModelIf(func() bool {
+	s.updateModelAndMaybeSignal(func() bool {
 		change(s.model)
 		return true
 	})
 }
 
-// updateModelIf runs change under the lock and signals if it returns true. change returns false if the changed data is
+// updateModelAndMaybeSignal runs change under the lock and signals if it returns true. change returns false if the changed data is
 // not visible; that data is then drawn with the next change.
-func (s *Watcher) updateModelIf(change func() (notify bool)) {
+func (s *Watcher) updateModelAndMaybeSignal(change func() (notify bool)) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	before := s.model.Version
@@ -176,7 +176,7 @@ func (s *Watcher) Run(ctx context.Context) error {
 	for i, attempt := 0, 1; ctx.Err() == nil; attempt++ {
 		ep := s.cfg.Endpoints[i]
 		s.updateModel(func(m *model.Model) {
-			address, others := s.endpointAddresses(i)
+			address, others := s.endpointAndAlternates(i)
 			m.Connection.RecordAttempt(address, others, attempt)
 		})
 		began := s.now()
@@ -196,7 +196,7 @@ func (s *Watcher) Run(ctx context.Context) error {
 		}
 		if i == 0 && attempt > len(s.cfg.Endpoints) {
 			s.updateModel(func(m *model.Model) { m.Connection.RecordDisconnected(problem, time.Time{}) })
-			if s.connectToFallback(ctx, round) {
+			if s.runFallbackConnection(ctx, round) {
 				attempt, baseDelay = 0, 0
 				delays.Reset()
 				continue
@@ -236,14 +236,14 @@ func (s *Watcher) recoverPanic() {
 //
 // It requests /v1/agent/self and the stream concurrently, so that dashboard startup takes one round trip instead of
 // three.
-func (s *Watcher) runConnection(ctx context.Context, c *api.Client, member string) (problem *source.Problem, connected bool) {
+func (s *Watcher) runConnection(ctx context.Context, c *api.Client, fallbackNode string) (problem *source.Problem, connected bool) {
 	connCtx, disconnect := context.WithCancelCause(ctx)
 	v := newConnection(s, c, disconnect)
 	defer v.wg.Wait()
 	defer disconnect(nil)
 	stream := v.openStreamAsync(connCtx)
 	timeout := responseTimeout
-	if member != "" {
+	if fallbackNode != "" {
 		timeout = fallbackTimeout
 	}
 	selfCtx, cancel := context.WithTimeout(ctx, timeout)
@@ -263,20 +263,20 @@ func (s *Watcher) runConnection(ctx context.Context, c *api.Client, member strin
 	agent, configuredAddr := self.ToAgent(c.Endpoint), ""
 	agent.ACL = agent.ACL || selfErr != nil
 	switch {
-	case member == "":
+	case fallbackNode == "":
 		s.configuredNode = agent.Node
-	case agent.Node != "" && agent.Node != member:
-		return &source.Problem{Kind: source.Other, Text: c.Endpoint.Name + " is not " + member + " but " + agent.Node, At: s.now()}, false
+	case agent.Node != "" && agent.Node != fallbackNode:
+		return &source.Problem{Kind: source.Other, Text: c.Endpoint.Name + " is not " + fallbackNode + " but " + agent.Node, At: s.now()}, false
 	default:
 		configuredAddr = s.cfg.Endpoints[0].Name
-		v.Spawn(func() { v.awaitConfiguredAgent(connCtx, disconnect) })
+		v.Spawn(func() { v.failBackWhenReachable(connCtx, disconnect) })
 	}
 	s.updateModel(func(mod *model.Model) {
 		s.client = c
 		mod.Connection.Unauthorized = selfErr
 		mod.Connection.RecordConnected(c.Endpoint.Name, configuredAddr, agent, m)
 	})
-	v.Spawn(func() { s.pollRaftPeers(connCtx, c.Endpoint) })
+	v.Spawn(func() { s.pollTrustedFallbackHosts(connCtx, c.Endpoint) })
 	v.run(connCtx, stream)
 	cause := context.Cause(connCtx)
 	if errors.Is(cause, errFailback) {
@@ -286,7 +286,7 @@ func (s *Watcher) runConnection(ctx context.Context, c *api.Client, member strin
 	if !errors.As(cause, &problem) {
 		problem = &source.Problem{Kind: source.Unreachable, Text: "the connection ended", At: s.now()}
 	}
-	if member != "" {
+	if fallbackNode != "" {
 		s.updateModel(func(m *model.Model) { m.Connection.RecordDisconnected(problem, time.Time{}) })
 	}
 	return problem, true

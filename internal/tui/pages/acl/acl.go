@@ -32,7 +32,7 @@ func New(id string) page.Page {
 	p.Subject = subjectACLsEnabled
 	p.SectionStatus = func(s *source.State) source.Status { return s.ACL.Status }
 	p.Facts, p.FactsMinHeight = p.factPairs, 10
-	p.Details = p.describeObject
+	p.Details = p.addObjectDetails
 	p.Table = ui.NewTable(func(o *source.ACLObject) string { return o.ID },
 		ui.Column[source.ACLObject]{Title: "Kind", Cell: func(o *source.ACLObject) ui.Cell { return ui.Cell{Text: o.Kind} }},
 		ui.Column[source.ACLObject]{Title: "Name", Max: 50, Cell: func(o *source.ACLObject) ui.Cell { return ui.Cell{Text: o.Title()} }},
@@ -43,7 +43,7 @@ func New(id string) page.Page {
 			return ui.Cell{}
 		}},
 		ui.Column[source.ACLObject]{Title: "Rights from", Elastic: true, Max: 100, Cell: func(o *source.ACLObject) ui.Cell {
-			if all := grantNames(o); len(all) > 0 {
+			if all := linkedPermissionSources(o); len(all) > 0 {
 				return ui.Cell{Text: strings.Join(all, ", ")}
 			} else if o.Kind == source.Token {
 				return ui.Cell{Text: "nothing", Level: ui.Faint}
@@ -73,8 +73,8 @@ var (
 	subjectACLsDisabled = page.NewSubject("tokens, because access control is off: every request is allowed", "ctl acl init introduces it in a running cluster", "")
 )
 
-// grantNames returns the names of the policies, roles and identities that an object has.
-func grantNames(o *source.ACLObject) []string {
+// linkedPermissionSources returns the names of the policies, roles and identities that an object has.
+func linkedPermissionSources(o *source.ACLObject) []string {
 	return slices.Concat(o.Roles, o.Policies, o.Identities)
 }
 
@@ -128,8 +128,8 @@ func currentTokenName(a *source.ACL) string {
 	return a.Rows[i].Title()
 }
 
-// describeObject adds an object's properties and rules.
-func (p *aclPage) describeObject(env *page.Env, o *source.ACLObject, d *page.Details) {
+// addObjectDetails adds an object's properties and rules.
+func (p *aclPage) addObjectDetails(env *page.Env, o *source.ACLObject, d *page.Details) {
 	d.SetTitle(o.Kind + " " + o.Title())
 	a := &env.State.ACL
 	if o.ID == a.OwnAccessorID {

@@ -39,7 +39,7 @@ func New(open func(path string) (page.Page, error)) page.Page {
 	p := &contextsPage{open: open}
 	p.Subject = page.NewSubject("contexts", "Add one: ctl context add NAME --http-addr=ADDRESS", "")
 	p.SectionStatus = func(s *source.State) source.Status { return s.Datacenters.Status }
-	p.Details = describeClusterRow
+	p.Details = addClusterDetails
 	p.IsProblem = (*clusterRow).hasProblem
 	p.Table = ui.NewTable(func(x *clusterRow) string { return x.kindLabel() + "/" + x.displayName() },
 		ui.Column[clusterRow]{Title: "Name", Cell: func(x *clusterRow) ui.Cell { return ui.Cell{Text: x.contextPrefix + x.displayName()} }},
@@ -53,12 +53,12 @@ func New(open func(path string) (page.Page, error)) page.Page {
 			}
 			return ui.Cell{Text: "no", Level: ui.Faint}
 		}},
-		ui.Column[clusterRow]{Title: "Agent", Max: 20, Cell: (*clusterRow).agentCell},
+		ui.Column[clusterRow]{Title: "Agent", Max: 20, Cell: (*clusterRow).reachabilityCell},
 		ui.Column[clusterRow]{Title: "Leader", Drop: 3, Max: 30, Cell: (*clusterRow).leaderCell},
 		ui.Column[clusterRow]{Title: "Members", Drop: 4, Right: true, Cell: (*clusterRow).membersCell},
-		ui.Column[clusterRow]{Title: "Failing", Drop: 1, Right: true, Cell: (*clusterRow).failingCell},
+		ui.Column[clusterRow]{Title: "Failing", Drop: 1, Right: true, Cell: (*clusterRow).failingChecksCell},
 		ui.Column[clusterRow]{Title: "Version", Drop: 6, Cell: (*clusterRow).versionCell},
-		ui.Column[clusterRow]{Title: "Marks", Drop: 5, Cell: func(x *clusterRow) ui.Cell { return ui.Cell{Text: x.formatFlags()} }},
+		ui.Column[clusterRow]{Title: "Marks", Drop: 5, Cell: func(x *clusterRow) ui.Cell { return ui.Cell{Text: x.formatModeAndReplication()} }},
 		ui.Column[clusterRow]{Title: "Addresses", Elastic: true, Drop: 9, Max: 80, Cell: func(x *clusterRow) ui.Cell { return ui.Cell{Text: x.formatAddresses()} }},
 		ui.Column[clusterRow]{Title: "From", Drop: 10, Max: 60, Cell: func(x *clusterRow) ui.Cell {
 			if x.context == nil {
@@ -91,7 +91,7 @@ func (x *clusterRow) formatAddresses() string {
 	return strings.Join(x.context.Addresses, " ")
 }
 
-func (x *clusterRow) formatFlags() string {
+func (x *clusterRow) formatModeAndReplication() string {
 	var marks []string
 	if x.context != nil && x.context.ReadOnly {
 		marks = append(marks, "read-only")
@@ -100,7 +100,7 @@ func (x *clusterRow) formatFlags() string {
 		marks = append(marks, "protected")
 	}
 	if x.state != nil && len(x.state.Replicas) > 0 {
-		marks = append(marks, summarizeReplication(x.state))
+		marks = append(marks, summarizeDatacenterReplication(x.state))
 	}
 	return strings.Join(marks, ", ")
 }
@@ -124,8 +124,8 @@ func (x *clusterRow) hasProblem() bool {
 
 var notSurveyed = ui.Cell{Text: "-", Level: ui.Faint}
 
-// agentCell returns the cell with the agent's response time, or its error.
-func (x *clusterRow) agentCell() ui.Cell {
+// reachabilityCell returns the cell with the agent's response time, or its error.
+func (x *clusterRow) reachabilityCell() ui.Cell {
 	s := x.lastSurvey()
 	switch {
 	case x.state != nil:
@@ -187,7 +187,7 @@ func ratioCell(n, total int) ui.Cell {
 	return c
 }
 
-func (x *clusterRow) failingCell() ui.Cell {
+func (x *clusterRow) failingChecksCell() ui.Cell {
 	if x.state != nil && x.state.Failing >= 0 {
 		return format.CountCell(x.state.Failing, ui.Critical)
 	}
@@ -414,9 +414,9 @@ func (p *failingChecksPage) Do(env *page.Env, a ui.Action) page.Effect {
 	})
 }
 
-func describeClusterRow(env *page.Env, x *clusterRow, d *page.Details) {
+func addClusterDetails(env *page.Env, x *clusterRow, d *page.Details) {
 	d.SetTitle(x.kindLabel() + " " + x.displayName())
-	agent := x.agentCell()
+	agent := x.reachabilityCell()
 	if s := x.lastSurvey(); s != nil && s.Problem != nil {
 		agent.Text += ": " + s.Problem.Text
 	}
@@ -427,10 +427,10 @@ func describeClusterRow(env *page.Env, x *clusterRow, d *page.Details) {
 		}
 	}
 	if x.state != nil {
-		describeDatacenter(x.state, d)
+		addDatacenterDetails(x.state, d)
 		return
 	}
-	d.AddFacts("addresses", x.formatAddresses(), "marks", x.formatFlags())
+	d.AddFacts("addresses", x.formatAddresses(), "marks", x.formatModeAndReplication())
 	if x.context != nil {
 		d.AddFacts("from", x.context.From)
 	}

@@ -79,7 +79,7 @@ func TestFailingReplicaIsWorseThanAnyLag(t *testing.T) {
 		{[]source.Replication{slow, slower, slow}, &slower},
 		{[]source.Replication{slow, failing, slower}, &failing},
 	} {
-		if got := worstReplica(&source.Datacenter{Replicas: c.replicas}); !cmp.Equal(got, c.want) {
+		if got := worstDatacenterReplication(&source.Datacenter{Replicas: c.replicas}); !cmp.Equal(got, c.want) {
 			t.Errorf("worst of %+v: got %+v, want %+v", c.replicas, got, c.want)
 		}
 	}

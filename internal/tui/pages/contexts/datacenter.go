@@ -12,7 +12,7 @@ import (
 
 // datacenterHasProblem reports whether a datacenter is known to have a problem.
 func datacenterHasProblem(d *source.Datacenter) bool {
-	return d.Leader == "" || d.Failing > 0 || d.RespondingServers() < len(d.Servers) || d.Problem != "" || worstReplica(d) != nil
+	return d.Leader == "" || d.Failing > 0 || d.RespondingServers() < len(d.Servers) || d.Problem != "" || worstDatacenterReplication(d) != nil
 }
 
 // roundTripCell returns the cell with the nearest server's round-trip time.
@@ -33,8 +33,8 @@ func datacenterLeaderCell(d *source.Datacenter) ui.Cell {
 	return ui.Cell{Text: "none", Level: ui.Critical, Glyph: true}
 }
 
-// worstReplica returns the replica that is failing or lags the most, or nil if all are up to date.
-func worstReplica(d *source.Datacenter) (found *source.Replication) {
+// worstDatacenterReplication returns the replica that is failing or lags the most, or nil if all are up to date.
+func worstDatacenterReplication(d *source.Datacenter) (found *source.Replication) {
 	for i := range d.Replicas {
 		c := &d.Replicas[i]
 		if c.Problem == "" && c.Lag < time.Second {
@@ -47,9 +47,9 @@ func worstReplica(d *source.Datacenter) (found *source.Replication) {
 	return found
 }
 
-// summarizeReplication summarizes a datacenter's replication from other datacenters.
-func summarizeReplication(d *source.Datacenter) string {
-	switch c := worstReplica(d); {
+// summarizeDatacenterReplication summarizes a datacenter's replication from other datacenters.
+func summarizeDatacenterReplication(d *source.Datacenter) string {
+	switch c := worstDatacenterReplication(d); {
 	case c == nil && len(d.Replicas) == 1:
 		return "1 copy, up to date"
 	case c == nil:
@@ -61,8 +61,8 @@ func summarizeReplication(d *source.Datacenter) string {
 	}
 }
 
-// describeDatacenter adds a datacenter's servers and replication status.
-func describeDatacenter(dc *source.Datacenter, d *page.Details) {
+// addDatacenterDetails adds a datacenter's servers and replication status.
+func addDatacenterDetails(dc *source.Datacenter, d *page.Details) {
 	unreachable := false
 	for i := range dc.Servers {
 		s := &dc.Servers[i]

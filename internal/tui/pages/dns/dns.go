@@ -34,8 +34,8 @@ type lookupPage struct {
 // New returns the page for a query: a name, optionally with a type and @server. newInstancePage returns the page for a
 // service instance.
 func New(query string, newInstancePage func(service, node, id string) page.Page) page.Page {
-	p := &lookupPage{question: parseQuestion(query), newInstancePage: newInstancePage}
-	p.Subject, p.Details = page.Subject{Name: "records"}, describeRecord
+	p := &lookupPage{question: parseDigArgs(query), newInstancePage: newInstancePage}
+	p.Subject, p.Details = page.Subject{Name: "records"}, addRecordDetails
 	p.Table = ui.NewTable(func(r *record) string { return r.id },
 		ui.Column[record]{Title: "Name", Max: 60, Cell: func(r *record) ui.Cell { return ui.Cell{Text: r.Name} }},
 		ui.Column[record]{Title: "Type", Cell: func(r *record) ui.Cell { return ui.Cell{Text: r.Type} }},
@@ -47,8 +47,8 @@ func New(query string, newInstancePage func(service, node, id string) page.Page)
 	return p
 }
 
-// parseQuestion parses "name", "name TYPE" and "name TYPE @server", as dig does.
-func parseQuestion(text string) source.DNSQuestion {
+// parseDigArgs parses "name", "name TYPE" and "name TYPE @server", as dig does.
+func parseDigArgs(text string) source.DNSQuestion {
 	var q source.DNSQuestion
 	for w := range strings.FieldsSeq(text) {
 		switch {
@@ -105,7 +105,7 @@ func (p *lookupPage) fillTable() {
 func (p *lookupPage) promptForQuery(*page.Env) page.Effect {
 	prompt := &ui.InputDialog{Question: "Ask DNS", Hint: "A name, optionally with a type and @server: web.service.consul SRV",
 		Validate: func(s string) string {
-			if parseQuestion(s).Name == "" {
+			if parseDigArgs(s).Name == "" {
 				return "Enter a name; esc cancels."
 			}
 			return ""
@@ -119,7 +119,7 @@ func (p *lookupPage) promptForQuery(*page.Env) page.Effect {
 			return page.Effect{}
 		}
 		p.history = append(p.history, a.Text)
-		p.question = parseQuestion(a.Text)
+		p.question = parseDigArgs(a.Text)
 		return p.sendQuery()
 	}}
 }
@@ -190,7 +190,7 @@ func (p *lookupPage) View(env *page.Env, width, height int) []string {
 	return p.ViewWithStatus(env, source.Status{Phase: source.Ready}, lines, width, height)
 }
 
-func describeRecord(_ *page.Env, r *record, d *page.Details) {
+func addRecordDetails(_ *page.Env, r *record, d *page.Details) {
 	d.SetTitle(r.Name + " " + r.Type)
 	d.AddText(ui.None, r.Data)
 	d.AddFacts("TTL", format.Age(r.TTL), "instance", r.Instance, "section", r.section)

@@ -23,7 +23,7 @@ func TestQuestionsAreParsedLikeDig(t *testing.T) {
 		"@[::1]:53 web":  {Name: "web", Server: "[::1]:53"},
 		"web  @a":        {Name: "web", Server: "a"},
 	} {
-		if got := parseQuestion(text); got != want {
+		if got := parseDigArgs(text); got != want {
 			t.Errorf("parseQuestion(%q) = %+v, want %+v", text, got, want)
 		}
 	}

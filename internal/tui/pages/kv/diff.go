@@ -64,12 +64,12 @@ func promptForCompare(env *page.Env, s subtree) page.Effect {
 			return page.Effect{}
 		}
 		to, _ := parse(a.Text)
-		return compareLocations(keyLocation{subtree: s}, to)
+		return fetchAndShowDiff(keyLocation{subtree: s}, to)
 	}}
 }
 
-// compareLocations reads two locations and shows their differences.
-func compareLocations(a, b keyLocation) page.Effect {
+// fetchAndShowDiff reads two locations and shows their differences.
+func fetchAndShowDiff(a, b keyLocation) page.Effect {
 	return page.Effect{Fetch: &page.Fetch{Label: "keys", Ranges: []source.KeyRange{a.toRange(), b.toRange()}, Then: func(read [][]source.Key, err error) page.Effect {
 		if err != nil {
 			return page.Message(ui.Critical, "Nothing was compared: "+err.Error())
@@ -78,12 +78,12 @@ func compareLocations(a, b keyLocation) page.Effect {
 		if numDiffs == 0 {
 			return page.Message(ui.Passing, "No difference: "+format.Plural(len(read[0]), "key")+" at "+a.String()+" and "+b.String()+".")
 		}
-		return page.Effect{Open: &diffPage{Page: page.NewOutput(a.String()+" and "+b.String(), text), command: diffCommand(a, b)}}
+		return page.Effect{Open: &diffPage{Page: page.NewOutput(a.String()+" and "+b.String(), text), command: diffCommandLine(a, b)}}
 	}}}
 }
 
-// diffCommand returns the equivalent command.
-func diffCommand(a, b keyLocation) string {
+// diffCommandLine returns the equivalent command.
+func diffCommandLine(a, b keyLocation) string {
 	words := []string{"ctl", "kv", "diff", "-values"}
 	if b.context != "" {
 		words = append(words, "-against-context="+b.context)

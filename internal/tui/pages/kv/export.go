@@ -50,7 +50,7 @@ func promptForExport(s subtree) page.Effect {
 	}}
 }
 
-func writeExport(name string, keys []source.Key) page.Effect {
+func writeExport(file string, keys []source.Key) page.Effect {
 	out := make([]exportedKey, len(keys))
 	for i, k := range keys {
 		out[i] = exportedKey{k.Key, k.Flags, append([]byte{}, k.Value...)}
@@ -59,11 +59,11 @@ func writeExport(name string, keys []source.Key) page.Effect {
 	if err != nil {
 		return page.Message(ui.Critical, "Nothing was written: "+err.Error())
 	}
-	return page.Effect{File: &page.File{Name: name, Text: append(text, '\n'), Then: func(_ []byte, err error) page.Effect {
+	return page.Effect{File: &page.File{Name: file, Text: append(text, '\n'), Then: func(_ []byte, err error) page.Effect {
 		if err != nil {
 			return page.Message(ui.Critical, "Not exported: "+err.Error())
 		}
-		return page.Message(ui.Passing, format.Plural(len(keys), "key")+" exported to "+name)
+		return page.Message(ui.Passing, format.Plural(len(keys), "key")+" exported to "+file)
 	}}}
 }
 
@@ -90,7 +90,7 @@ func promptForImport(env *page.Env) page.Effect {
 			if err != nil {
 				return page.Message(ui.Critical, a.Text+": "+err.Error()+"; nothing was written")
 			}
-			return checkImportAgainstCluster(env, a.Text, keys)
+			return fetchAndConfirmImport(env, a.Text, keys)
 		}}}
 	}}
 }
@@ -103,7 +103,7 @@ func parseExport(text []byte) ([]exportedKey, error) {
 		return nil, annotateJSONError(text, d.InputOffset(), err)
 	}
 	if d.More() {
-		return nil, fmt.Errorf("line %d: unexpected text after the list of keys", lineAt(text, d.InputOffset()))
+		return nil, fmt.Errorf("line %d: unexpected text after the list of keys", lineNumberAt(text, d.InputOffset()))
 	}
 	seen := map[string]bool{}
 	for i, k := range keys {
@@ -138,15 +138,15 @@ func annotateJSONError(text []byte, offset int64, err error) error {
 		}
 		err = fmt.Errorf("%s is expected, not %s", what, kind.Value)
 	}
-	return fmt.Errorf("line %d: %w", lineAt(text, offset), err)
+	return fmt.Errorf("line %d: %w", lineNumberAt(text, offset), err)
 }
 
-func lineAt(text []byte, offset int64) int {
+func lineNumberAt(text []byte, offset int64) int {
 	return 1 + bytes.Count(text[:max(0, min(int(offset), len(text)))], []byte("\n"))
 }
 
-// checkImportAgainstCluster reads the keys' current values and prompts for confirmation.
-func checkImportAgainstCluster(env *page.Env, file string, keys []exportedKey) page.Effect {
+// fetchAndConfirmImport reads the keys' current values and prompts for confirmation.
+func fetchAndConfirmImport(env *page.Env, file string, keys []exportedKey) page.Effect {
 	ranges := make([]source.KeyRange, len(keys))
 	for i, k := range keys {
 		ranges[i] = source.KeyRange{Key: k.Key}
@@ -159,16 +159,16 @@ func checkImportAgainstCluster(env *page.Env, file string, keys []exportedKey) p
 	}}}
 }
 
-func confirmImport(env *page.Env, file string, keys []exportedKey, read [][]source.Key) page.Effect {
+func confirmImport(env *page.Env, file string, keys []exportedKey, existing [][]source.Key) page.Effect {
 	var steps []source.KeyStep
 	var objects, replaced []string
 	for i, k := range keys {
 		s := source.KeyStep{To: k.Key, Value: k.Value, Flags: k.Flags}
-		if len(read[i]) > 0 {
-			if hasValueAndFlags(read[i][0], k.Value, k.Flags) {
+		if len(existing[i]) > 0 {
+			if hasValueAndFlags(existing[i][0], k.Value, k.Flags) {
 				continue
 			}
-			s.Index = read[i][0].ModifyIndex
+			s.Index = existing[i][0].ModifyIndex
 			replaced = append(replaced, k.Key)
 		}
 		steps, objects = append(steps, s), append(objects, k.Key)
@@ -178,7 +178,7 @@ func confirmImport(env *page.Env, file string, keys []exportedKey, read [][]sour
 	}
 	impact := []string{format.Plural(len(steps)-len(replaced), "new key")}
 	if len(replaced) > 0 {
-		impact = append(impact, format.Plural(len(replaced), "key")+" overwritten: "+summarizeKeys(replaced))
+		impact = append(impact, format.Plural(len(replaced), "key")+" overwritten: "+formatFirstKeys(replaced))
 	}
 	if n := len(keys) - len(steps); n > 0 {
 		impact = append(impact, format.Plural(n, "key")+" with the same value already")

@@ -14,8 +14,8 @@ import (
 // maxShortValueLen is the maximum length of values that are shown in full in the history.
 const maxShortValueLen = 40
 
-// describeHistory adds the versions of a key, the newest first, with what each has changed.
-func describeHistory(env *page.Env, d *page.Details, k *source.Key) {
+// addKeyHistory adds the versions of a key, the newest first, with what each has changed.
+func addKeyHistory(env *page.Env, d *page.Details, k *source.Key) {
 	if len(k.History) < 2 {
 		return
 	}
@@ -30,7 +30,7 @@ func describeHistory(env *page.Env, d *page.Details, k *source.Key) {
 		if i+1 < len(k.History) {
 			before = &k.History[i+1]
 		}
-		text, lines := describeChange(before, &v)
+		text, lines := describeVersionChange(before, &v)
 		d.AddText(ui.None, when+"  "+text)
 		for i, line := range lines {
 			if i == maxDiffLines {
@@ -49,9 +49,9 @@ func describeHistory(env *page.Env, d *page.Details, k *source.Key) {
 // maxDiffLines is the maximum number of changed lines that are shown per version.
 const maxDiffLines = 8
 
-// describeChange describes what a version has changed, with the changed lines of a multi-line value. before is nil if
+// describeVersionChange describes what a version has changed, with the changed lines of a multi-line value. before is nil if
 // the previous version is not retained.
-func describeChange(before, v *source.KeyVersion) (text string, lines []string) {
+func describeVersionChange(before, v *source.KeyVersion) (text string, lines []string) {
 	switch {
 	case v.Deleted:
 		return "deleted", nil
@@ -60,7 +60,7 @@ func describeChange(before, v *source.KeyVersion) (text string, lines []string) 
 	case before == nil:
 		return format.Plural(len(v.Value), "byte"), nil
 	case before.Deleted:
-		text, _ = describeChange(nil, v)
+		text, _ = describeVersionChange(nil, v)
 		return "created again: " + text, nil
 	case isShortText(before.Value) && isShortText(v.Value):
 		return string(before.Value) + " → " + string(v.Value), nil

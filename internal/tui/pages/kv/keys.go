@@ -43,11 +43,11 @@ func lockForKey(k *source.Key) keyLock { return keyLock{k.Key, k.Session} }
 
 // interestForKey returns the data to read for a key. That includes its holder, as soon as one is known.
 func (h keyLock) interestForKey(key string) source.Interest {
-	return source.Interest{Key: key, Session: h.holderSession(key)}
+	return source.Interest{Key: key, Session: h.holderSessionID(key)}
 }
 
-// holderSession returns the session that holds the lock of a key, or "".
-func (h keyLock) holderSession(key string) string {
+// holderSessionID returns the session that holds the lock of a key, or "".
+func (h keyLock) holderSessionID(key string) string {
 	if h.key != key {
 		return ""
 	}
@@ -56,7 +56,7 @@ func (h keyLock) holderSession(key string) string {
 
 // lockHints returns the shortcuts for a locked key.
 func (h keyLock) lockHints(key string) []ui.Hint {
-	if h.holderSession(key) == "" {
+	if h.holderSessionID(key) == "" {
 		return nil
 	}
 	return []ui.Hint{{Action: ui.Open, Label: "session"}, {Action: ui.Unlock, Label: "break lock"}}
@@ -129,27 +129,27 @@ func (p *treePage) Grid() (ui.Grid, int, int) { return p.tree, 0, p.y }
 func (p *treePage) Update(env *page.Env) {
 	kv := &env.State.KV
 	p.lock = lockForKey(&env.State.Key)
-	p.tree.Set(func(prefix string) ui.Branch { return buildBranch(env, kv, prefix) })
+	p.tree.Set(func(prefix string) ui.Branch { return treeBranchForPrefix(env, kv, prefix) })
 	if p.prefix == "" {
 		return
 	}
 	if _, ok := p.tree.Selected(); ok {
 		p.prefix = ""
-	} else if p.tree.DeletedSelection() != "" && isPrefix(kv, p.prefix) {
+	} else if p.tree.DeletedSelection() != "" && isKnownPrefix(kv, p.prefix) {
 		p.tree.Select(p.prefix, enclosingPrefixes(p.prefix)...)
 		p.prefix = ""
 	}
 }
 
-// isPrefix reports whether there are keys below a prefix, as far as the level that contains it is known.
-func isPrefix(kv *source.KV, prefix string) bool {
+// isKnownPrefix reports whether there are keys below a prefix, as far as the level that contains it is known.
+func isKnownPrefix(kv *source.KV, prefix string) bool {
 	parent := prefix[:strings.LastIndex(strings.TrimSuffix(prefix, "/"), "/")+1]
 	l := kv.Levels[parent]
 	return l != nil && slices.ContainsFunc(l.Children, func(c source.Child) bool { return c.Dir && c.Key == prefix })
 }
 
-// buildBranch returns the content of a prefix, or the reason why it is unknown.
-func buildBranch(env *page.Env, kv *source.KV, prefix string) ui.Branch {
+// treeBranchForPrefix returns the content of a prefix, or the reason why it is unknown.
+func treeBranchForPrefix(env *page.Env, kv *source.KV, prefix string) ui.Branch {
 	l := kv.Levels[prefix]
 	if l == nil {
 		return ui.Branch{Note: "loading…", Level: ui.Info}
@@ -172,8 +172,8 @@ func buildBranch(env *page.Env, kv *source.KV, prefix string) ui.Branch {
 	return b
 }
 
-// rootNotes returns the reason why the tree is empty.
-func (p *treePage) rootNotes(env *page.Env) []page.Note {
+// emptyTreeNotes returns the reason why the tree is empty.
+func (p *treePage) emptyTreeNotes(env *page.Env) []page.Note {
 	l := env.State.KV.Levels[""]
 	switch {
 	case l == nil:
@@ -194,19 +194,19 @@ func (p *treePage) rootNotes(env *page.Env) []page.Note {
 }
 
 func (p *treePage) View(env *page.Env, width, height int) []string {
-	if h := p.rootNotes(env); h != nil {
+	if h := p.emptyTreeNotes(env); h != nil {
 		return format.LimitLines(page.DrawNotes(env.Theme, h, width), height)
 	}
 	return page.Split{
 		Rows:            p.tree.Len() + 1,
 		SideBySideWidth: 100,
 		List:            func(width, height int) []string { return p.tree.View(env.Theme, width, height) },
-		Details:         func(d *page.Details) { p.describeSelected(env, d) },
+		Details:         func(d *page.Details) { p.addSelectionDetails(env, d) },
 	}.View(env, width, height)
 }
 
-// describeSelected adds the value of the selected key, or the number of keys below the selected prefix.
-func (p *treePage) describeSelected(env *page.Env, d *page.Details) {
+// addSelectionDetails adds the value of the selected key, or the number of keys below the selected prefix.
+func (p *treePage) addSelectionDetails(env *page.Env, d *page.Details) {
 	n, ok := p.tree.Selected()
 	if !ok {
 		d.AddText(ui.Faint, "Nothing is selected.")
@@ -223,18 +223,18 @@ func (p *treePage) describeSelected(env *page.Env, d *page.Details) {
 	}
 	k := &env.State.Key
 	if k.Key != n.ID || !k.Found {
-		d.AddNotes(keyNotes(env, k, n.ID))
+		d.AddNotes(missingValueNotes(env, k, n.ID))
 	} else {
 		d.AddFacts(keyFacts(env, k)...)
 		d.AddText(ui.None, formatValue(k.Value, formatRaw))
 	}
 	if k.Key == n.ID {
-		describeHistory(env, d, k)
+		addKeyHistory(env, d, k)
 	}
 }
 
-// keyNotes returns the reason why the value of a key cannot be shown.
-func keyNotes(env *page.Env, k *source.Key, key string) []page.Note {
+// missingValueNotes returns the reason why the value of a key cannot be shown.
+func missingValueNotes(env *page.Env, k *source.Key, key string) []page.Note {
 	about := page.NewSubject("the value of "+key, "", `key:read on "`+key+`"`)
 	switch {
 	case k.Key != key || k.Phase == source.Loading || k.Phase == source.Idle:
@@ -285,7 +285,7 @@ func formatValue(v []byte, f valueFormat) string {
 }
 
 func (p *treePage) Sheet(env *page.Env) page.Sheet {
-	s := page.Sheet{Titles: []string{"Key", "Kind"}, Note: page.JoinNotes(p.rootNotes(env))}
+	s := page.Sheet{Titles: []string{"Key", "Kind"}, Note: page.JoinNotes(p.emptyTreeNotes(env))}
 	var add func(prefix string)
 	opened := p.tree.OpenBranches()
 	add = func(prefix string) {
@@ -326,7 +326,7 @@ func (p *treePage) Data(env *page.Env) any {
 
 func (p *treePage) Hints(*page.Env) []ui.Hint {
 	all := []ui.Hint{{Action: ui.Open, Label: "open"}}
-	if n, ok := p.tree.Selected(); ok && p.lock.holderSession(n.ID) != "" {
+	if n, ok := p.tree.Selected(); ok && p.lock.holderSessionID(n.ID) != "" {
 		all = append(all, ui.Hint{Action: ui.Unlock, Label: "break lock"})
 	}
 	return append(all, []ui.Hint{{Action: ui.Edit, Label: "edit"}, {Action: ui.New, Label: "new"}, {Action: ui.Delete, Label: "delete"},
@@ -343,13 +343,13 @@ func (p *treePage) Do(env *page.Env, a ui.Action) page.Effect {
 	case a == ui.Import:
 		return promptForImport(env)
 	case a == ui.Compare && len(marked) == 2:
-		return compareLocations(keyLocation{subtree: subtree{marked[0].ID, marked[0].Branch}}, keyLocation{subtree: subtree{marked[1].ID, marked[1].Branch}})
+		return fetchAndShowDiff(keyLocation{subtree: subtree{marked[0].ID, marked[0].Branch}}, keyLocation{subtree: subtree{marked[1].ID, marked[1].Branch}})
 	case a == ui.Delete && len(marked) > 0:
 		all := make([]subtree, len(marked))
 		for i, m := range marked {
 			all[i] = subtree{m.ID, m.Branch}
 		}
-		return deleteKeys(env, all, p.tree.ClearMarks)
+		return fetchAndConfirmDelete(env, all, p.tree.ClearMarks)
 	case a == ui.New:
 		at := ""
 		if ok {
@@ -383,7 +383,7 @@ func (p *treePage) doPrefixAction(env *page.Env, a ui.Action, prefix string) pag
 	case ui.Edit:
 		return page.Message(ui.Info, prefix+" is a prefix: "+env.Keys.Key(ui.New)+" creates a key below it.")
 	case ui.Delete:
-		return deleteKeys(env, []subtree{{prefix, true}}, nil)
+		return fetchAndConfirmDelete(env, []subtree{{prefix, true}}, nil)
 	default: // not used
 	}
 	return page.Effect{}
@@ -429,7 +429,7 @@ func doKeyAction(env *page.Env, a ui.Action, key string) page.Effect {
 	case ui.CopyValue:
 		return page.Effect{Copy: string(k.Value), CopyLabel: "value of " + key}
 	case ui.ShowJSON, ui.ShowYAML, ui.Describe:
-		return page.OpenAsText(key, keyData(k), a)
+		return page.OpenAsText(key, readableKeyData(k), a)
 	case ui.Edit:
 		if env.ReadOnlyReason != "" {
 			return page.ReadOnlyWarning(env.ReadOnlyReason)
@@ -451,8 +451,8 @@ func doKeyAction(env *page.Env, a ui.Action, key string) page.Effect {
 	}
 }
 
-// keyData returns a key in the format of the HTTP API, but with a readable value.
-func keyData(k *source.Key) any {
+// readableKeyData returns a key in the format of the HTTP API, but with a readable value.
+func readableKeyData(k *source.Key) any {
 	return struct {
 		Key                                        string
 		Value                                      string
@@ -464,14 +464,14 @@ func keyData(k *source.Key) any {
 // editKey opens text in the editor and writes the result if the key has not changed since base.
 func editKey(base source.Key, text []byte) page.Effect {
 	return page.Effect{Edit: &page.Edit{Name: base.Key, Text: text, Saved: func(mine []byte) page.Effect {
-		return putKey(base, mine)
+		return putKeyCAS(base, mine)
 	}}}
 }
 
-func putKey(base source.Key, mine []byte) page.Effect {
+func putKeyCAS(base source.Key, edited []byte) page.Effect {
 	action := source.PutKey{
 		Key:   base.Key,
-		Value: mine,
+		Value: edited,
 		Flags: base.Flags,
 		Index: base.ModifyIndex,
 	}
@@ -481,7 +481,7 @@ func putKey(base source.Key, mine []byte) page.Effect {
 		case err == nil:
 			return page.Message(ui.Passing, o.Text+" · "+action.Command())
 		case errors.As(err, &c):
-			return openConflictPage(base, c.Key, mine)
+			return openConflictPage(base, c.Key, edited)
 		}
 		return page.Message(ui.Critical, err.Error())
 	}}
@@ -542,7 +542,7 @@ func (p *conflictPage) Versions(*source.State) (v [4]uint64) { return v }
 func (p *conflictPage) Update(*page.Env)                     {}
 func (p *conflictPage) Grid() (ui.Grid, int, int)            { return p.viewer, 0, p.y }
 func (p *conflictPage) Ready(*source.State) bool             { return true }
-func (p *conflictPage) Data(*page.Env) any                   { return keyData(&p.theirs) }
+func (p *conflictPage) Data(*page.Env) any                   { return readableKeyData(&p.theirs) }
 func (p *conflictPage) Sheet(*page.Env) page.Sheet {
 	return page.Sheet{Facts: ui.SplitLines(p.viewer.Text())}
 }
@@ -574,7 +574,7 @@ func (p *conflictPage) Do(env *page.Env, a ui.Action) page.Effect {
 		e.Then = func(ans ui.DialogResult) page.Effect {
 			out := then(ans)
 			if ans.OK {
-				out = putKey(p.theirs, p.mine)
+				out = putKeyCAS(p.theirs, p.mine)
 				out.Back = true
 			}
 			return out
@@ -610,7 +610,7 @@ func (p *keyPage) Versions(s *source.State) [4]uint64 {
 }
 func (p *keyPage) Grid() (ui.Grid, int, int)  { return p.viewer, 0, p.y }
 func (p *keyPage) Ready(s *source.State) bool { return isKeyLoaded(s, p.key) }
-func (p *keyPage) Data(env *page.Env) any     { return keyData(&env.State.Key) }
+func (p *keyPage) Data(env *page.Env) any     { return readableKeyData(&env.State.Key) }
 
 func (p *keyPage) Update(env *page.Env) {
 	p.lock = lockForKey(&env.State.Key)
@@ -626,7 +626,7 @@ func (p *keyPage) updateViewer(k *source.Key) {
 func (p *keyPage) View(env *page.Env, width, height int) []string {
 	k := &env.State.Key
 	if k.Key != p.key || !k.Found {
-		return format.LimitLines(page.DrawNotes(env.Theme, keyNotes(env, k, p.key), width), height)
+		return format.LimitLines(page.DrawNotes(env.Theme, missingValueNotes(env, k, p.key), width), height)
 	}
 	var lines []string
 	if height >= 6 {
@@ -634,7 +634,7 @@ func (p *keyPage) View(env *page.Env, width, height int) []string {
 	}
 	lines = append(lines, page.DrawNotes(env.Theme, page.StaleNotes(env, k.Status), width)...)
 	d := page.NewDetails(env, width)
-	describeHistory(env, d, k)
+	addKeyHistory(env, d, k)
 	history := format.LimitLines(d.Lines(), max(0, height-len(lines))/2)
 	p.y = len(lines)
 	lines = append(lines, ui.FitLineCount(p.viewer.View(env.Theme, width, max(0, height-len(lines)-len(history))), max(0, height-len(lines)-len(history)))...)
@@ -644,7 +644,7 @@ func (p *keyPage) View(env *page.Env, width, height int) []string {
 func (p *keyPage) Sheet(env *page.Env) page.Sheet {
 	k := &env.State.Key
 	if k.Key != p.key || !k.Found {
-		return page.Sheet{Note: page.JoinNotes(keyNotes(env, k, p.key))}
+		return page.Sheet{Note: page.JoinNotes(missingValueNotes(env, k, p.key))}
 	}
 	return page.Sheet{Facts: append(format.PlainFacts(keyFacts(env, k)...), ui.SplitLines(formatValue(k.Value, p.format))...)}
 }
@@ -661,7 +661,7 @@ func (p *keyPage) Do(env *page.Env, a ui.Action) page.Effect {
 		p.updateViewer(&env.State.Key)
 		return page.Message(ui.Info, [...]string{"Unchanged.", "Indented if it is JSON.", "As bytes."}[p.format])
 	}
-	if session := p.lock.holderSession(p.key); a == ui.Open && session != "" {
+	if session := p.lock.holderSessionID(p.key); a == ui.Open && session != "" {
 		return page.Effect{Open: sessions.New(session, NewKey)}
 	}
 	if p.viewer.Do(a) {

@@ -119,7 +119,7 @@ func (t copyOperation) confirmPlan(env *page.Env, sources, existing []source.Key
 		impact = append(impact, format.Plural(p.same, "key")+" with the same value already")
 	}
 	if len(p.overwritten) > 0 {
-		impact = append(impact, format.Plural(len(p.overwritten), "key")+" overwritten: "+summarizeKeys(p.overwritten))
+		impact = append(impact, format.Plural(len(p.overwritten), "key")+" overwritten: "+formatFirstKeys(p.overwritten))
 	}
 	if p.locked > 0 && t.move {
 		impact = append(impact, format.Plural(p.locked, "key")+" locked by a session, which loses the lock")
@@ -202,8 +202,8 @@ func hasValueAndFlags(k source.Key, value []byte, flags uint64) bool {
 	return bytes.Equal(k.Value, value) && k.Flags == flags
 }
 
-// summarizeKeys names at most three keys.
-func summarizeKeys(keys []string) string {
+// formatFirstKeys names at most three keys.
+func formatFirstKeys(keys []string) string {
 	if n := len(keys); n > 3 {
 		return fmt.Sprintf("%s and %d more", strings.Join(keys[:3], ", "), n-3)
 	}
@@ -222,57 +222,57 @@ func formatByteSize(n int) string {
 	return strconv.Itoa(n/k/k) + " MiB"
 }
 
-// deleteKeys prompts for confirmation, with the number of keys, and deletes the prefixes and keys.
-func deleteKeys(env *page.Env, all []subtree, unmark func()) page.Effect {
+// fetchAndConfirmDelete prompts for confirmation, with the number of keys, and deletes the prefixes and keys.
+func fetchAndConfirmDelete(env *page.Env, targets []subtree, unmark func()) page.Effect {
 	if env.ReadOnlyReason != "" {
 		return page.ReadOnlyWarning(env.ReadOnlyReason)
 	}
 	// Keys below a prefix that is also deleted are not counted twice.
-	all = slices.DeleteFunc(slices.Clone(all), func(s subtree) bool {
-		return slices.ContainsFunc(all, func(p subtree) bool { return p.isPrefix && p != s && strings.HasPrefix(s.key, p.key) })
+	targets = slices.DeleteFunc(slices.Clone(targets), func(s subtree) bool {
+		return slices.ContainsFunc(targets, func(p subtree) bool { return p.isPrefix && p != s && strings.HasPrefix(s.key, p.key) })
 	})
-	ranges := make([]source.KeyRange, len(all))
-	for i, s := range all {
+	ranges := make([]source.KeyRange, len(targets))
+	for i, s := range targets {
 		ranges[i] = source.KeyRange{Key: s.key, Recurse: s.isPrefix, NamesOnly: s.isPrefix}
 	}
 	return page.Effect{Fetch: &page.Fetch{Label: "keys", Ranges: ranges, Then: func(read [][]source.Key, err error) page.Effect {
 		if err != nil {
 			return page.Message(ui.Critical, "Nothing was deleted: "+err.Error())
 		}
-		return confirmDelete(env, all, read, unmark)
+		return confirmDelete(env, targets, read, unmark)
 	}}}
 }
 
-func confirmDelete(env *page.Env, all []subtree, read [][]source.Key, unmark func()) page.Effect {
+func confirmDelete(env *page.Env, targets []subtree, existing [][]source.Key, unmark func()) page.Effect {
 	var objects, impact, examples []string
 	var actions []source.Action
 	count := 0
-	for i, s := range all {
-		n := len(read[i])
+	for i, s := range targets {
+		n := len(existing[i])
 		if n == 0 {
 			continue // deleted meanwhile
 		}
 		count += n
 		if !s.isPrefix {
 			objects = append(objects, s.key)
-			actions = append(actions, source.DeleteKey{Key: s.key, Index: read[i][0].ModifyIndex})
+			actions = append(actions, source.DeleteKey{Key: s.key, Index: existing[i][0].ModifyIndex})
 			continue
 		}
 		objects = append(objects, s.key+" ("+format.Plural(n, "key")+")")
 		actions = append(actions, source.DeleteTree{Prefix: s.key, Count: n})
-		for _, k := range read[i] {
+		for _, k := range existing[i] {
 			examples = append(examples, k.Key)
 		}
 	}
 	if count == 0 {
-		return page.Message(ui.Warning, "There are no longer any keys at "+all[0].key+"; nothing was done.")
+		return page.Message(ui.Warning, "There are no longer any keys at "+targets[0].key+"; nothing was done.")
 	}
 	impact = append(impact, format.Plural(count, "key")+" in all; not if that has changed meanwhile")
 	if len(examples) > 0 {
-		impact = append(impact, summarizeKeys(examples))
+		impact = append(impact, formatFirstKeys(examples))
 	}
 	verb := "Delete all keys below"
-	if len(all) > 1 || !all[0].isPrefix {
+	if len(targets) > 1 || !targets[0].isPrefix {
 		verb = "Delete"
 	}
 	e := page.ConfirmActions(env, verb, objects, impact, actions...)

@@ -40,7 +40,9 @@ func outboundConnections(m *source.Mesh, service string) []*connection {
 }
 
 // matchesService reports whether a name in an intention matches service.
-func matchesService(name, service string) bool { return name == source.AllServices || name == service }
+func matchesService(pattern, service string) bool {
+	return pattern == source.AllServices || pattern == service
+}
 
 // evaluateIntentions returns the results for the connections that intentions match, and for fallback. applies returns
 // an intention's connection. Lower-precedence intentions have no effect on connections that another intention has
@@ -112,14 +114,14 @@ func (c *connection) decidedBy() string {
 }
 
 // decisionCell returns the cell for an intention's action or the default action.
-func decisionCell(action string, permissions int) ui.Cell {
+func decisionCell(action string, numL7Permissions int) ui.Cell {
 	switch {
 	case action == api.IntentionAllow:
 		return ui.Cell{Text: "allowed", Level: ui.Passing, Glyph: true}
 	case action == api.IntentionDeny:
 		return ui.Cell{Text: "denied", Level: ui.Critical, Glyph: true}
-	case permissions > 0:
-		return ui.Cell{Text: format.Plural(permissions, "permission"), Level: ui.Warning, Glyph: true}
+	case numL7Permissions > 0:
+		return ui.Cell{Text: format.Plural(numL7Permissions, "permission"), Level: ui.Warning, Glyph: true}
 	}
 	return ui.Cell{Text: "unknown", Level: ui.Unknown, Glyph: true}
 }

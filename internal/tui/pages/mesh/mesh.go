@@ -25,7 +25,7 @@ func New(service string) page.Page {
 	p := &meshPage{}
 	p.SectionStatus = func(s *source.State) source.Status { return s.Mesh.Status }
 	p.Facts, p.FactsMinHeight = meshFacts, 10
-	p.Details = describeObject
+	p.Details = addObjectDetails
 	p.Table = ui.NewTable(func(o *source.MeshObject) string { return o.Kind + "/" + o.Name },
 		ui.Column[source.MeshObject]{Title: "Kind", Cell: func(o *source.MeshObject) ui.Cell { return ui.Cell{Text: o.Kind} }},
 		ui.Column[source.MeshObject]{Title: "Name", Max: 80, Cell: func(o *source.MeshObject) ui.Cell { return ui.Cell{Text: o.Name} }},
@@ -66,8 +66,8 @@ func meshFacts(env *page.Env) []string {
 	return out
 }
 
-// describeObject adds the connections of an object's service, and the whole object.
-func describeObject(env *page.Env, o *source.MeshObject, d *page.Details) {
+// addObjectDetails adds the connections of an object's service, and the whole object.
+func addObjectDetails(env *page.Env, o *source.MeshObject, d *page.Details) {
 	d.SetTitle(o.Kind + " " + o.Name)
 	if service := serviceOf(o); service != "" {
 		for _, c := range slices.Concat(inboundConnections(&env.State.Mesh, service), outboundConnections(&env.State.Mesh, service)) {
@@ -79,7 +79,7 @@ func describeObject(env *page.Env, o *source.MeshObject, d *page.Details) {
 
 // addObjectYAML adds the whole object, below the command that shows it.
 func addObjectYAML(o *source.MeshObject, d *page.Details) {
-	d.AddText(ui.Faint, "# "+readCommand(o))
+	d.AddText(ui.Faint, "# "+readCommandLine(o))
 	for line := range strings.Lines(page.FormatYAML(o)) {
 		d.AddText(ui.None, strings.TrimRight(line, "\n"))
 	}
@@ -146,15 +146,15 @@ func (p *meshPage) Do(env *page.Env, a ui.Action) page.Effect {
 			}
 			return page.OpenAsText(o.Kind+" "+o.Name, o, ui.ShowYAML)
 		case ui.CopyCtl:
-			return page.Effect{Copy: readCommand(o), CopyLabel: "command"}
+			return page.Effect{Copy: readCommandLine(o), CopyLabel: "command"}
 		default: // not used
 		}
 		return page.Effect{}
 	})
 }
 
-// readCommand returns the command that shows an object.
-func readCommand(o *source.MeshObject) string {
+// readCommandLine returns the command that shows an object.
+func readCommandLine(o *source.MeshObject) string {
 	switch i := o.Intention; {
 	case i == nil:
 		return source.QuoteCommandLine([]string{"ctl", "config", "read", "-kind=" + o.Kind, "-name=" + o.Name})

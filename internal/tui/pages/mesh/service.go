@@ -25,11 +25,11 @@ type connectionsPage struct {
 func newConnectionsPage(service string) page.Page {
 	p := &connectionsPage{service: service}
 	p.Subject = page.NewSubject("calls", "", "service:read")
-	p.SectionStatus, p.Facts, p.FactsMinHeight = p.sectionStatus, p.proxyFacts, 10
+	p.SectionStatus, p.Facts, p.FactsMinHeight = p.loadStatus, p.proxyFacts, 10
 	p.IsProblem = func(c *connection) bool {
 		return c.reported != nil && c.reported.Proxies > 0 && c.reported.FirstUnmetCondition() != nil
 	}
-	p.Details = p.describeConnection
+	p.Details = p.addConnectionDetails
 	name := func(service, peer string, others bool) ui.Cell {
 		switch {
 		case service == source.AllServices && others:
@@ -52,8 +52,8 @@ func newConnectionsPage(service string) page.Page {
 	return p
 }
 
-// sectionStatus returns the status of the topology, or of the intentions if the agent has no topology.
-func (p *connectionsPage) sectionStatus(s *source.State) source.Status {
+// loadStatus returns the status of the topology, or of the intentions if the agent has no topology.
+func (p *connectionsPage) loadStatus(s *source.State) source.Status {
 	t := &s.Mesh.Topology
 	switch {
 	case s.Mesh.Phase != source.Ready && s.Mesh.Phase != source.Failed || t.Phase == source.Unsupported:
@@ -134,8 +134,8 @@ func (c *connection) explainResult() string {
 	return "by " + c.decidedBy()
 }
 
-// describeConnection adds a connection's conditions and where its traffic is routed.
-func (p *connectionsPage) describeConnection(env *page.Env, c *connection, d *page.Details) {
+// addConnectionDetails adds a connection's conditions and where its traffic is routed.
+func (p *connectionsPage) addConnectionDetails(env *page.Env, c *connection, d *page.Details) {
 	d.SetTitle(c.From + " => " + c.To)
 	if c.reported == nil || c.From == source.AllServices || c.To == source.AllServices {
 		d.AddStatus(c.resultCell().Level, c.describeDecision())
@@ -154,7 +154,7 @@ func (p *connectionsPage) describeConnection(env *page.Env, c *connection, d *pa
 		if chain := env.State.Mesh.Topology.Chains[name]; chain != nil && c.destinationPeer() == "" {
 			d.AddText(ui.None, "")
 			d.AddText(ui.None, "Calls to "+name+" ("+chain.Protocol+") go to")
-			describeChain(chain, d)
+			addDiscoveryChain(chain, d)
 		}
 	}
 	if c.Intention != nil {
@@ -162,8 +162,8 @@ func (p *connectionsPage) describeConnection(env *page.Env, c *connection, d *pa
 	}
 }
 
-// describeChain adds a line for each traffic split in a service's discovery chain.
-func describeChain(c *source.Chain, d *page.Details) {
+// addDiscoveryChain adds a line for each traffic split in a service's discovery chain.
+func addDiscoveryChain(c *source.Chain, d *page.Details) {
 	if c.Problem != "" {
 		d.AddStatus(ui.Critical, c.Problem)
 	}
@@ -241,13 +241,13 @@ func (p *connectionsPage) Title() string { return "Calls to and from " + p.servi
 // service.
 func (p *connectionsPage) Command() string {
 	if c, ok := p.Table.Selected(); ok {
-		return c.explainCommand()
+		return c.explainCommandLine()
 	}
 	return shellquote.FormatCommand("intention match", p.service)
 }
 
-// explainCommand returns the command that explains the connection.
-func (c *connection) explainCommand() string {
+// explainCommandLine returns the command that explains the connection.
+func (c *connection) explainCommandLine() string {
 	if c.reported == nil || c.From == source.AllServices || c.To == source.AllServices || c.reported.Peer != "" {
 		return shellquote.FormatCommand("intention check", c.From, c.To)
 	}
@@ -302,7 +302,7 @@ func (p *connectionsPage) Do(env *page.Env, a ui.Action) page.Effect {
 			}
 			return page.Effect{Open: newConnectionsPage(other)}
 		case ui.CopyCtl:
-			return page.Effect{Copy: c.explainCommand(), CopyLabel: "command"}
+			return page.Effect{Copy: c.explainCommandLine(), CopyLabel: "command"}
 		default: // not used
 		}
 		return page.Effect{}

@@ -25,15 +25,15 @@ func New(path string, open func(path string) (page.Page, error)) page.Page {
 	peer, service, _ := strings.Cut(path, "/")
 	switch {
 	case service != "":
-		return newInstances(peer, service)
+		return newImportedInstancesPage(peer, service)
 	case peer != "":
-		return newServices(peer, open)
+		return newSharedServicesPage(peer, open)
 	}
 	p := &peeringsPage{open: open}
 	p.Subject = page.NewSubject("connections to other clusters", "ctl peering generate-token creates one.", "peering:read")
 	p.SectionStatus = func(s *source.State) source.Status { return s.Peerings.Status }
-	p.IsProblem = func(r *source.Peering) bool { return peeringLevel(r) == ui.Critical }
-	p.Details = describePeering
+	p.IsProblem = func(r *source.Peering) bool { return peeringSeverity(r) == ui.Critical }
+	p.Details = addPeeringDetails
 	text := func(title string, drop int, value func(*source.Peering) string) ui.Column[source.Peering] {
 		return ui.Column[source.Peering]{Title: title, Drop: drop, Max: 60, Cell: func(r *source.Peering) ui.Cell { return ui.Cell{Text: value(r)} }}
 	}
@@ -43,7 +43,7 @@ func New(path string, open func(path string) (page.Page, error)) page.Page {
 	}
 	p.Table = ui.NewTable(func(r *source.Peering) string { return r.Name },
 		text("Name", 0, func(r *source.Peering) string { return r.Name }),
-		ui.Column[source.Peering]{Title: "State", Cell: func(r *source.Peering) ui.Cell { return ui.Cell{Text: r.State, Level: peeringLevel(r), Glyph: true} }},
+		ui.Column[source.Peering]{Title: "State", Cell: func(r *source.Peering) ui.Cell { return ui.Cell{Text: r.State, Level: peeringSeverity(r), Glyph: true} }},
 		count("Imported", func(r *source.Peering) []string { return r.Imported }),
 		count("Exported", func(r *source.Peering) []string { return r.Exported }),
 		text("Datacenter", 1, func(r *source.Peering) string { return cmp.Or(r.Datacenter, "-") }),
@@ -51,8 +51,8 @@ func New(path string, open func(path string) (page.Page, error)) page.Page {
 	return p
 }
 
-// peeringLevel returns the level for a peering's state.
-func peeringLevel(r *source.Peering) ui.Level {
+// peeringSeverity returns the level for a peering's state.
+func peeringSeverity(r *source.Peering) ui.Level {
 	switch r.State {
 	case "ACTIVE":
 		return ui.Passing
@@ -62,8 +62,8 @@ func peeringLevel(r *source.Peering) ui.Level {
 	return ui.Unknown
 }
 
-// describePeering adds a peering's state with its reason, and the shared services.
-func describePeering(env *page.Env, r *source.Peering, d *page.Details) {
+// addPeeringDetails adds a peering's state with its reason, and the shared services.
+func addPeeringDetails(env *page.Env, r *source.Peering, d *page.Details) {
 	d.SetTitle("cluster " + r.Name)
 	text := r.State
 	switch r.State {
@@ -74,7 +74,7 @@ func describePeering(env *page.Env, r *source.Peering, d *page.Details) {
 	case "TERMINATED":
 		text += ": the other cluster has ended the connection"
 	}
-	d.AddStatus(peeringLevel(r), text)
+	d.AddStatus(peeringSeverity(r), text)
 	last := ""
 	if !r.LastReceive.IsZero() && r.State != "ACTIVE" {
 		last = format.Since(env.Now, r.LastReceive) + " ago"
@@ -107,7 +107,7 @@ func (p *peeringsPage) Do(env *page.Env, a ui.Action) page.Effect {
 	return p.DoOnSelected(env, a, func(r *source.Peering) page.Effect {
 		switch a {
 		case ui.Open:
-			return page.Effect{Open: newServices(r.Name, p.open)}
+			return page.Effect{Open: newSharedServicesPage(r.Name, p.open)}
 		case ui.CopyCtl:
 			return page.Effect{Copy: source.QuoteCommandLine([]string{"ctl", "peering", "read", "-name=" + r.Name}), CopyLabel: "command"}
 		default: // not used

@@ -68,7 +68,7 @@ func TestOnlyActivePeeringsLookHealthy(t *testing.T) {
 		"PENDING":    ui.Unknown,
 		"":           ui.Unknown,
 	} {
-		if got := peeringLevel(&source.Peering{State: state}); got != want {
+		if got := peeringSeverity(&source.Peering{State: state}); got != want {
 			t.Errorf("level of %q = %v, want %v", state, got, want)
 		}
 	}

@@ -26,7 +26,7 @@ type sharedServicesPage struct {
 	open func(path string) (page.Page, error)
 }
 
-func newServices(peer string, open func(path string) (page.Page, error)) page.Page {
+func newSharedServicesPage(peer string, open func(path string) (page.Page, error)) page.Page {
 	p := &sharedServicesPage{peer: peer, open: open}
 	p.Subject = page.NewSubject("services shared with "+peer, "ctl services export exports one.", "peering:read")
 	p.SectionStatus = func(s *source.State) source.Status { return s.Peerings.Status }
@@ -79,7 +79,7 @@ func (p *sharedServicesPage) Do(env *page.Env, a ui.Action) page.Effect {
 	return p.DoOnSelected(env, a, func(r *sharedService) page.Effect {
 		switch {
 		case a == ui.Open && r.Direction == imported:
-			return page.Effect{Open: newInstances(p.peer, r.Service)}
+			return page.Effect{Open: newImportedInstancesPage(p.peer, r.Service)}
 		case a == ui.Open:
 			local, err := p.open("services/" + r.Service)
 			if err != nil {
@@ -87,7 +87,7 @@ func (p *sharedServicesPage) Do(env *page.Env, a ui.Action) page.Effect {
 			}
 			return page.Effect{Open: local}
 		case a == ui.CopyCtl && r.Direction == imported:
-			return page.Effect{Copy: showCommand(p.peer, r.Service), CopyLabel: "command"}
+			return page.Effect{Copy: showServiceCommandLine(p.peer, r.Service), CopyLabel: "command"}
 		case a == ui.CopyCtl:
 			return page.Effect{Copy: shellquote.FormatCommand("services show", r.Service), CopyLabel: "command"}
 		}
@@ -95,7 +95,7 @@ func (p *sharedServicesPage) Do(env *page.Env, a ui.Action) page.Effect {
 	})
 }
 
-func showCommand(peer, service string) string {
+func showServiceCommandLine(peer, service string) string {
 	return source.QuoteCommandLine([]string{"ctl", "services", "show", "-peer=" + peer, service})
 }
 
@@ -108,10 +108,10 @@ type instancesPage struct {
 	peer, service string
 }
 
-func newInstances(peer, service string) page.Page {
+func newImportedInstancesPage(peer, service string) page.Page {
 	p := &instancesPage{peer: peer, service: service}
 	p.Subject = page.NewSubject("instances of "+service+" in "+peer, "The other cluster exports no service with this name.", "service:write for any service")
-	p.SectionStatus = p.sectionStatus
+	p.SectionStatus = p.loadStatus
 	p.IsProblem = func(r *importedInstance) bool { return r.Health != api.Passing }
 	p.Details = func(env *page.Env, r *importedInstance, d *page.Details) {
 		d.SetTitle(r.ID + " on " + r.Node)
@@ -130,8 +130,8 @@ func newInstances(peer, service string) page.Page {
 	return p
 }
 
-// sectionStatus returns the status of the service, which may be readable even if the peerings are not.
-func (p *instancesPage) sectionStatus(s *source.State) source.Status {
+// loadStatus returns the status of the service, which may be readable even if the peerings are not.
+func (p *instancesPage) loadStatus(s *source.State) source.Status {
 	all := &s.Peerings
 	known := all.Service.Of == p.peerServicePath()
 	switch {
@@ -148,7 +148,7 @@ func (p *instancesPage) peerServicePath() string { return p.peer + "/" + p.servi
 // Path, Title and the following methods implement page.Page.
 func (p *instancesPage) Path() string    { return "peerings/" + p.peerServicePath() }
 func (p *instancesPage) Title() string   { return p.service + " in " + p.peer }
-func (p *instancesPage) Command() string { return showCommand(p.peer, p.service) }
+func (p *instancesPage) Command() string { return showServiceCommandLine(p.peer, p.service) }
 func (p *instancesPage) Interest() source.Interest {
 	return source.Interest{Sections: source.SectionPeerings, Imported: p.peerServicePath()}
 }

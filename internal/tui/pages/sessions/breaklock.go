@@ -24,8 +24,8 @@ func FormatSince(env *page.Env, at time.Time) string {
 	return "since " + clock + " (" + format.Age(ago) + ")"
 }
 
-// keyStateAfterDestroy describes what happens to a session's keys when it is invalidated.
-func keyStateAfterDestroy(s *source.Session) string {
+// describeDestroyBehavior describes what happens to a session's keys when it is invalidated.
+func describeDestroyBehavior(s *source.Session) string {
 	if s.Behavior == "delete" {
 		return "deleted"
 	}
@@ -61,12 +61,12 @@ func ConfirmDestroy(env *page.Env, sessions ...*source.Session) page.Effect {
 
 // describeDestroyImpact describes how destroying a session affects its keys.
 func describeDestroyImpact(s *source.Session) string {
-	text := "the keys that it has locked are " + keyStateAfterDestroy(s)
+	text := "the keys that it has locked are " + describeDestroyBehavior(s)
 	switch {
 	case s.LocksKnown && len(s.Locks) == 0:
 		return s.Title() + " holds no lock"
 	case len(s.Locks) == 1:
-		text = "the key is " + keyStateAfterDestroy(s)
+		text = "the key is " + describeDestroyBehavior(s)
 	}
 	if d := effectiveLockDelay(s); d > 0 {
 		text += ", and cannot be locked again for " + format.Age(d)

@@ -32,14 +32,14 @@ func New(id string, openKey func(key string) page.Page) page.Page {
 		}
 		return []string{"sessions", strconv.Itoa(len(env.State.Sessions.Rows)), "locks", strconv.Itoa(locks)}
 	}
-	p.Details = describeSession
+	p.Details = addSessionDetails
 	age := func(t time.Time) ui.Cell { return ui.Cell{Text: format.Since(p.Now, t)} }
 	p.Table = ui.NewTable(func(s *source.Session) string { return s.ID },
 		ui.Column[source.Session]{Title: "Session", Max: 40, Cell: func(s *source.Session) ui.Cell { return ui.Cell{Text: s.Title()} }},
 		ui.Column[source.Session]{Title: "Node", Drop: 2, Max: 40, Cell: func(s *source.Session) ui.Cell { return ui.Cell{Text: s.Node} }},
-		ui.Column[source.Session]{Title: "Locked keys", Elastic: true, Max: 100, Cell: lockedKeys},
-		ui.Column[source.Session]{Title: "Held for", Drop: 1, Right: true, Cell: func(s *source.Session) ui.Cell { return age(heldSince(s)) },
-			Compare: func(a, b *source.Session) int { return heldSince(a).Compare(heldSince(b)) }},
+		ui.Column[source.Session]{Title: "Locked keys", Elastic: true, Max: 100, Cell: lockedKeysCell},
+		ui.Column[source.Session]{Title: "Held for", Drop: 1, Right: true, Cell: func(s *source.Session) ui.Cell { return age(oldestLockTime(s)) },
+			Compare: func(a, b *source.Session) int { return oldestLockTime(a).Compare(oldestLockTime(b)) }},
 		ui.Column[source.Session]{Title: "TTL", Drop: 4, Right: true, Cell: func(s *source.Session) ui.Cell { return ui.Cell{Text: formatTTL(s)} },
 			Compare: func(a, b *source.Session) int { return cmp.Compare(a.TTL, b.TTL) }},
 		ui.Column[source.Session]{Title: "Age", Drop: 3, Right: true, Cell: func(s *source.Session) ui.Cell { return age(s.Created) },
@@ -53,7 +53,7 @@ func New(id string, openKey func(key string) page.Page) page.Page {
 	return p
 }
 
-func lockedKeys(s *source.Session) ui.Cell {
+func lockedKeysCell(s *source.Session) ui.Cell {
 	switch {
 	case !s.LocksKnown:
 		return ui.Cell{Text: "unknown", Level: ui.Faint}
@@ -71,8 +71,8 @@ func joinKeys(locks []source.Lock) string {
 	return strings.Join(keys, ", ")
 }
 
-// heldSince returns the time of the session's oldest lock, or zero.
-func heldSince(s *source.Session) (oldest time.Time) {
+// oldestLockTime returns the time of the session's oldest lock, or zero.
+func oldestLockTime(s *source.Session) (oldest time.Time) {
 	for _, l := range s.Locks {
 		if oldest.IsZero() || !l.Since.IsZero() && l.Since.Before(oldest) {
 			oldest = l.Since
@@ -88,8 +88,8 @@ func formatTTL(s *source.Session) string {
 	return format.Age(s.TTL)
 }
 
-// describeSession adds a session's locks with their times, and what invalidates the session.
-func describeSession(env *page.Env, s *source.Session, d *page.Details) {
+// addSessionDetails adds a session's locks with their times, and what invalidates the session.
+func addSessionDetails(env *page.Env, s *source.Session, d *page.Details) {
 	d.SetTitle(s.Title() + " on " + s.Node)
 	switch {
 	case !s.LocksKnown:
@@ -111,7 +111,7 @@ func describeSession(env *page.Env, s *source.Session, d *page.Details) {
 	if !s.Created.IsZero() {
 		created = FormatSince(env, s.Created)
 	}
-	d.AddFacts("ends", invalidation, "then", "its keys are "+keyStateAfterDestroy(s), "lock-delay", format.Age(effectiveLockDelay(s)), "created", created, "id", s.ID)
+	d.AddFacts("ends", invalidation, "then", "its keys are "+describeDestroyBehavior(s), "lock-delay", format.Age(effectiveLockDelay(s)), "created", created, "id", s.ID)
 }
 
 // RequiredPermission implements page.PermissionProvider.

@@ -63,7 +63,7 @@ func TestHeldSinceIgnoresUnknownTimes(t *testing.T) {
 	t.Parallel()
 	oldest := tuitest.Now()
 	s := &source.Session{Locks: []source.Lock{{}, {Since: oldest.Add(time.Hour)}, {Since: oldest}, {}}}
-	if got := heldSince(s); !got.Equal(oldest) {
+	if got := oldestLockTime(s); !got.Equal(oldest) {
 		t.Errorf("heldSince(%v) = %v, want %v", s.Locks, got, oldest)
 	}
 }
