@@ -159,7 +159,7 @@ func (o *pruneOptions) findCandidates(ctx context.Context) ([]*pruneCandidate, e
 		case c.CheckID == api.SerfHealthCheckID:
 			l.Command = "ctl force-leave -prune " + shellquote.Quote(c.Node)
 		case c.ServiceID == "" || c.ServiceID == api.ConsulService || dead[c.Node]:
-			continue // node checks other than serfCheckID are not about the agent
+			continue // node checks other than serfHealth are not about the agent
 		default:
 			l.Command = fmt.Sprintf("ctl services deregister -node=%s -id=%s", shellquote.Quote(c.Node), shellquote.Quote(c.ServiceID))
 		}
