@@ -20,22 +20,22 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/logging"
 )
 
-// aclState is the ACL state of this agent: the resolver for request tokens, and the agent's own tokens.
-type aclState struct {
+// aclManager is the ACL state of this agent: the resolver for request tokens, and the agent's own tokens.
+type aclManager struct {
 	*auth.Resolver
 	tokens *auth.Store
 	// enabledInConfig is whether the configuration enables ACLs. In that case there are no phases.
 	enabledInConfig bool
 }
 
-// loadTokens loads the agent's own tokens.
-func (a *Agent) loadTokens(rt *config.Runtime) (err error) {
+// loadAgentTokens loads the agent's own tokens.
+func (a *Agent) loadAgentTokens(rt *config.Runtime) (err error) {
 	dir := ""
 	// Without acl.enabled, the tokens come from ctl acl init and must survive a restart.
 	if rt.ACL.EnableTokenPersistence || !rt.ACL.Enabled {
 		dir = persistentDir(rt)
 	}
-	a.tokens, err = auth.OpenStore(configuredTokens(rt), dir, a.ref.recheckServices)
+	a.tokens, err = auth.OpenStore(configuredTokens(rt), dir, a.ref.requestCatalogSync)
 	return err
 }
 
@@ -50,7 +50,7 @@ func (a *Agent) initACLs(rt *config.Runtime) error {
 		Allow:           rt.ACLDefaultAllow(),
 		ReplicateTokens: rt.ACL.EnableTokenReplication,
 		Tokens:          a.tokens,
-		API:             client.New(a.guard.CheckingTransport(a.clientAPI())),
+		API:             client.New(a.guard.CheckingTransport(a.apiWithCallerToken())),
 		TTL:             rt.ACL.TokenTTL,
 		DownPolicy:      cmp.Or(rt.ACL.DownPolicy, auth.DownExtend),
 		Invalidate:      a.cache.InvalidateTokens,
@@ -62,7 +62,7 @@ func (a *Agent) initACLs(rt *config.Runtime) error {
 	if err != nil {
 		return err
 	}
-	a.acls = &aclState{
+	a.acls = &aclManager{
 		Resolver:        resolver,
 		tokens:          a.tokens,
 		enabledInConfig: rt.ACL.Enabled,
@@ -89,7 +89,7 @@ func configuredTokens(rt *config.Runtime) auth.Tokens {
 }
 
 // phasePublisherComponent returns the server component that watches the ACL phase in the state and publishes it.
-func (a *aclState) phasePublisherComponent(s *server.Server, lan *gossip.Pool, log *slog.Logger) lifecycle.Component {
+func (a *aclManager) phasePublisherComponent(s *server.Server, lan *gossip.Pool, log *slog.Logger) lifecycle.Component {
 	return lifecycle.Component{Name: "access control", Run: func(ctx context.Context, ready func()) error {
 		ready()
 		// There may be no leader yet, and stale state could turn off enforcement.
@@ -106,7 +106,7 @@ func (a *aclState) phasePublisherComponent(s *server.Server, lan *gossip.Pool, l
 			if err != nil {
 				return err
 			}
-			a.setPhase(current, log)
+			a.adoptClusterPhase(current, log)
 			if published != current {
 				if err := lan.SetACLPhase(strings.TrimPrefix(current.String(), acl.Off.String())); err != nil {
 					log.Warn("the phase of access control has not reached another agent yet", logging.KeyError, err)
@@ -121,7 +121,7 @@ func (a *aclState) phasePublisherComponent(s *server.Server, lan *gossip.Pool, l
 
 // phaseWatcherComponent returns the client agent component that watches the ACL phase that the servers report over RPC.
 // If they differ, the strictest applies, so that a lagging server cannot turn off enforcement on this agent.
-func (a *aclState) phaseWatcherComponent(servers *roster.Roster, log *slog.Logger) lifecycle.Component {
+func (a *aclManager) phaseWatcherComponent(servers *roster.Roster, log *slog.Logger) lifecycle.Component {
 	return lifecycle.Component{Name: "access control", Run: func(ctx context.Context, ready func()) error {
 		ready()
 		for {
@@ -137,7 +137,7 @@ func (a *aclState) phaseWatcherComponent(servers *roster.Roster, log *slog.Logge
 				}
 			}
 			if strictest != acl.Off { // never go back to Off: servers that have just started do not know the phase yet
-				a.setPhase(strictest, log)
+				a.adoptClusterPhase(strictest, log)
 			}
 			select {
 			case <-changed:
@@ -148,9 +148,9 @@ func (a *aclState) phaseWatcherComponent(servers *roster.Roster, log *slog.Logge
 	}}
 }
 
-// dnsTokenCheckComponent returns the component that detects changes to the DNS token's permissions. DNS answers come
+// dnsTokenRefreshComponent returns the component that detects changes to the DNS token's permissions. DNS answers come
 // from the cache without an ACL check.
-func (a *aclState) dnsTokenCheckComponent(interval time.Duration) lifecycle.Component {
+func (a *aclManager) dnsTokenRefreshComponent(interval time.Duration) lifecycle.Component {
 	return lifecycle.Component{Name: "rights of DNS", Run: func(ctx context.Context, ready func()) error {
 		ready()
 		tick := time.NewTicker(max(interval, time.Second))
@@ -167,7 +167,7 @@ func (a *aclState) dnsTokenCheckComponent(interval time.Duration) lifecycle.Comp
 	}}
 }
 
-func (a *aclState) setPhase(p acl.Phase, log *slog.Logger) {
+func (a *aclManager) adoptClusterPhase(p acl.Phase, log *slog.Logger) {
 	if a.enabledInConfig || a.Phase() == p {
 		return
 	}

@@ -72,9 +72,9 @@ type Agent struct {
 	guard        *lineageapi.Guard // verifies the identity of the datacenters that this one replicates from
 	cache        *cache.Store      // serves DNS and the HTTP API
 	leafCerts    *leafcert.Store   // certificates of local services
-	acls         *aclState
+	acls         *aclManager
 	dns          *dnsserver.Server // nil if it is disabled
-	services     *services
+	services     *localServices
 	credentials  *delegation.Agent
 	leaderConfig *leaderTaskConfig
 	role         *role
@@ -84,7 +84,7 @@ type Agent struct {
 	mux          *httpapi.Mux
 	http         *httpserver.Server
 
-	restored watchable.Value[uint64] // index of the last snapshot restore; see watchRestores
+	restored watchable.Value[uint64] // index of the last snapshot restore; see resyncAfterRestores
 
 	reloadMu sync.Mutex
 
@@ -107,8 +107,8 @@ func New(cfg Config) (*Agent, error) {
 	a.rt.Store(cfg.Runtime)
 	// A step uses only what earlier steps have built. See backRef for components that call later ones.
 	for _, step := range []func(*config.Runtime) error{
-		a.lockDataDirAndLoadID,
-		a.loadTokens,
+		a.openDataDirAndIdentity,
+		a.loadAgentTokens,
 		a.initMetrics,
 		a.initTLS,
 		a.initGossipPools,
@@ -123,12 +123,12 @@ func New(cfg Config) (*Agent, error) {
 		a.initACLs,
 		a.initDNSServer,
 		a.initServices,
-		a.initCredentials,
+		a.initCredentialDelegation,
 		a.initLeaderTaskConfig,
 		a.initRole,
 		a.initWatches,
 		a.openAuditLog,
-		a.initMux,
+		a.initHTTPMux,
 		a.initHTTPServer,
 	} {
 		if err := step(cfg.Runtime); err != nil {

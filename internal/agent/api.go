@@ -24,7 +24,7 @@ func (a *Agent) agentRoutes() []httpapi.Route {
 	api := &agentapi.API{
 		Agent:       apiAdapter{a.ref},
 		Gossip:      a.lan,
-		Joins:       a.joinProgress,
+		Joins:       a.retryJoinProgress,
 		Logs:        a.cfg.Logs,
 		Metrics:     a.metrics,
 		Authz:       a.acls,
@@ -53,7 +53,7 @@ func (a *Agent) agentRoutes() []httpapi.Route {
 	}
 	verdicts := &verdictapi.API{
 		Authz:      a.acls,
-		Self:       a.clientAPI(),
+		Self:       a.apiWithCallerToken(),
 		Datacenter: rt.Datacenter,
 	}
 	return slices.Concat(
@@ -68,7 +68,7 @@ func (a *Agent) agentRoutes() []httpapi.Route {
 	)
 }
 
-func (a *Agent) joinProgress() []gossip.JoinProgress {
+func (a *Agent) retryJoinProgress() []gossip.JoinProgress {
 	var list []gossip.JoinProgress
 	for _, r := range a.retryJoins {
 		list = append(list, r.Progress().Get())
@@ -93,7 +93,7 @@ func (l apiAdapter) Self() agentapi.Self {
 		},
 		DebugConfig: rt.Redacted(),
 		Member:      a.lan.LocalMember(),
-		Meta:        catalogMeta(rt),
+		Meta:        catalogNodeMeta(rt),
 		Stats:       a.role.selfStats(),
 		XDS:         describeXDSPorts(rt),
 	}

@@ -24,7 +24,7 @@ func (a *Agent) autoEncryptComponents(rt *config.Runtime) []lifecycle.Component 
 			Node:    rt.NodeName,
 			Token:   a.tokens.AgentToken,
 			Logger:  a.componentLogger("agent.auto_encrypt"),
-			Request: func(trustDomain string) signer.Request { return certificateRequest(rt, a.id, trustDomain) },
+			Request: func(trustDomain string) signer.Request { return autoEncryptCertRequest(rt, a.id, trustDomain) },
 			Servers: func() (addresses []string) {
 				servers := a.roster.RespondingServers()
 				if len(servers) == 0 {
@@ -51,14 +51,14 @@ func (a *Agent) autoEncryptComponents(rt *config.Runtime) []lifecycle.Component 
 	return nil
 }
 
-// certificateRequest returns the names and addresses for this agent's certificate.
-func certificateRequest(rt *config.Runtime, id, trustDomain string) signer.Request {
+// autoEncryptCertRequest returns the names and addresses for this agent's certificate.
+func autoEncryptCertRequest(rt *config.Runtime, nodeID, trustDomain string) signer.Request {
 	r := signer.Request{
 		Identity: spiffe.ID{
 			Kind:        spiffe.Agent,
 			TrustDomain: trustDomain,
 			Datacenter:  rt.Datacenter,
-			Name:        id,
+			Name:        nodeID,
 		},
 		DNSNames:  append([]string{"localhost"}, rt.AutoEncrypt.DNSSAN...),
 		Addresses: []net.IP{net.IPv4(127, 0, 0, 1), net.IPv6loopback},

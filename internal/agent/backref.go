@@ -18,20 +18,20 @@ import (
 // New sets agent last. No component runs before that, so the methods need no lock, and must not be called during New.
 type backRef struct{ agent *Agent }
 
-// do serves a request of this agent; see [httpapi.Mux.Do].
-func (r *backRef) do(ctx context.Context, req *httpapi.WireRequest) *httpapi.WireResponse {
+// serveOwnRequest serves a request of this agent; see [httpapi.Mux.Do].
+func (r *backRef) serveOwnRequest(ctx context.Context, req *httpapi.WireRequest) *httpapi.WireResponse {
 	return r.agent.mux.Do(ctx, req)
 }
 
-// serveWire serves a request that another agent has forwarded; see [httpapi.Mux.ServeWire].
-func (r *backRef) serveWire(ctx context.Context, req *httpapi.WireRequest) *httpapi.WireResponse {
+// serveForwardedRequest serves a request that another agent has forwarded; see [httpapi.Mux.ServeWire].
+func (r *backRef) serveForwardedRequest(ctx context.Context, req *httpapi.WireRequest) *httpapi.WireResponse {
 	return r.agent.mux.ServeWire(ctx, req)
 }
 
 func (r *backRef) handleUserEvent(e gossip.UserEvent) { r.agent.handleUserEvent(e) }
 
-// recheckServices makes anti-entropy repeat the writes that were rejected.
-func (r *backRef) recheckServices() { r.agent.services.sync.Recheck() }
+// requestCatalogSync makes anti-entropy repeat the writes that were rejected.
+func (r *backRef) requestCatalogSync() { r.agent.services.sync.Recheck() }
 
 // rosterClusterID returns the ID of the cluster that the servers report, or "".
 func (r *backRef) rosterClusterID() string { return r.agent.roster.ClusterID() }

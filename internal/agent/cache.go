@@ -11,14 +11,14 @@ import (
 func (a *Agent) initCaches(rt *config.Runtime) error {
 	a.cache = cache.New(cache.Config{
 		Token:       a.tokens.DNSToken,
-		API:         client.New(a.clientAPI()),
+		API:         client.New(a.apiWithCallerToken()),
 		Datacenter:  rt.Datacenter,
 		Logger:      a.componentLogger("agent.views"),
 		DefaultWait: rt.DefaultQueryTime,
 		MaxWait:     rt.MaxQueryTime,
 	})
 	a.leafCerts = leafcert.New(leafcert.Config{
-		API:        client.New(a.clientAPI()),
+		API:        client.New(a.apiWithCallerToken()),
 		Datacenter: rt.Datacenter,
 		Nodes:      a.lan.Size,
 		Logger:     a.componentLogger("agent.certificates"),

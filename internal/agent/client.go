@@ -17,7 +17,7 @@ import (
 
 // newClientRole builds the role of a client agent.
 func (a *Agent) newClientRole(rt *config.Runtime) *role {
-	limiter := rate.NewLimiter(requestRate(rt)) // for requests to servers
+	limiter := rate.NewLimiter(clientRPCRateLimit(rt)) // for requests to servers
 	forwarder := a.newClientForwarder(rt, limiter)
 	endpoints := a.newEndpoints(rt, forwarder)
 	stream := a.newClientStreamAPI(rt, forwarder, endpoints.streamTopics())
@@ -47,7 +47,7 @@ func (a *Agent) newClientRole(rt *config.Runtime) *role {
 			}}
 		},
 		reloadConfig: func(rt *config.Runtime) error {
-			limit, burst := requestRate(rt)
+			limit, burst := clientRPCRateLimit(rt)
 			limiter.SetLimit(limit)
 			limiter.SetBurst(burst)
 			return nil
@@ -73,8 +73,8 @@ func (a *Agent) newClientForwarder(rt *config.Runtime, limiter *rate.Limiter) *f
 	})
 }
 
-// requestRate returns the allowed requests to servers per second, and the burst.
-func requestRate(rt *config.Runtime) (rate.Limit, int) {
+// clientRPCRateLimit returns the allowed requests to servers per second, and the burst.
+func clientRPCRateLimit(rt *config.Runtime) (rate.Limit, int) {
 	if rt.Limits.RPCRate < 0 {
 		return rate.Inf, 0
 	}

@@ -25,7 +25,7 @@ func (a *Agent) coordinateSyncComponent(rt *config.Runtime) lifecycle.Component 
 		RateTarget:  rt.SyncCoordinateRateTarget,
 		MinInterval: rt.SyncCoordinateIntervalMin,
 		Logger:      a.componentLogger("agent.coordinates"),
-	}, client.New(leaveAwareTransport{a.agentAPI(), &a.services.left}))
+	}, client.New(failAfterLeaveTransport{a.apiWithAgentToken(), &a.services.left}))
 	return lifecycle.Component{Name: "coordinates", Run: s.Run}
 }
 
@@ -68,8 +68,8 @@ func (w wanCoordinates) datacentersByDistance() []coordinateapi.Datacenter {
 	return list
 }
 
-// datacenterNames returns the names of the datacenters, nearest first.
-func (w wanCoordinates) datacenterNames() []string {
+// datacenterNamesByDistance returns the names of the datacenters, nearest first.
+func (w wanCoordinates) datacenterNamesByDistance() []string {
 	list := w.datacentersByDistance()
 	names := make([]string, len(list))
 	for i, d := range list {

@@ -6,12 +6,12 @@ import (
 	"github.com/ctl-sh/ctl/internal/config"
 )
 
-// initCredentials builds the component that requests and accepts single-request credentials.
-func (a *Agent) initCredentials(rt *config.Runtime) error {
+// initCredentialDelegation builds the component that requests and accepts single-request credentials.
+func (a *Agent) initCredentialDelegation(rt *config.Runtime) error {
 	a.credentials = &delegation.Agent{
 		Node:        rt.NodeName,
 		ACLsEnabled: a.acls.Enabled,
-		API:         a.clientAPI(),
+		API:         a.apiWithCallerToken(),
 		Pool:        a.pool,
 		ServiceName: func(id string) string {
 			if s := a.services.state.Service(id); s != nil {
@@ -28,7 +28,7 @@ func (a *Agent) newCredentialIssuer(rt *config.Runtime) (*delegation.Issuer, err
 	return delegation.NewIssuer(delegation.IssuerConfig{
 		Address: rt.RPC.Advertise.String(),
 		ACLs:    a.acls,
-		API:     a.clientAPI(),
+		API:     a.apiWithCallerToken(),
 		Caller:  rpc.CallerOf,
 		Members: func() (names []string) {
 			for _, m := range a.lan.Members() {

@@ -18,8 +18,9 @@ func persistentDir(rt *config.Runtime) string {
 	return rt.DataDir
 }
 
-// lockDataDirAndLoadID locks the data directory and determines the node ID.
-func (a *Agent) lockDataDirAndLoadID(rt *config.Runtime) (err error) {
+// openDataDirAndIdentity locks the data directory and determines the node ID. A server also recovers its Raft peers,
+// checks that it was not down for too long, and records that it is running.
+func (a *Agent) openDataDirAndIdentity(rt *config.Runtime) (err error) {
 	dir := persistentDir(rt)
 	if !rt.DevMode {
 		if a.lock, err = datadir.Open(dir); err != nil {

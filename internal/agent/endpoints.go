@@ -67,9 +67,9 @@ func (a *Agent) newEndpoints(rt *config.Runtime, forwarder *forward.Forwarder) e
 	entries := configentryapi.NewWriter(d)
 	return endpointList{
 		catalogapi.New(d, catalogapi.Config{
-			Datacenters:   wan.datacenterNames,
-			Member:        a.lookupNameHolder,
-			NotifyRemoval: a.notifyRemoval,
+			Datacenters:   wan.datacenterNamesByDistance,
+			Member:        a.lookupNodeNameHolder,
+			NotifyRemoval: a.gossipCatalogRemoval,
 			Mesh:          mesh,
 			Imported:      peering.LookupService,
 			ImportedMesh:  peering.LookupMeshEndpoints,
@@ -93,14 +93,14 @@ func (a *Agent) newEndpoints(rt *config.Runtime, forwarder *forward.Forwarder) e
 			MaxOps:        rt.Limits.TxnMaxOps,
 			MaxBytes:      rt.Limits.TxnMaxReqLen,
 			MaxValueBytes: rt.Limits.KVMaxValueSize,
-			Member:        a.lookupNameHolder,
-			Hint:          a.notifyRemoval,
+			Member:        a.lookupNodeNameHolder,
+			Hint:          a.gossipCatalogRemoval,
 			Complete: func(ctx context.Context, s *catalog.Service) error {
 				return catalogapi.SetVirtualAddress(ctx, mesh, s)
 			},
 		}),
 		snapshotapi.New(d, snapshotapi.Config{
-			LocalAPI: a.clientAPI(),
+			LocalAPI: a.apiWithCallerToken(),
 			Dir:      rt.DataDir,
 			Describe: newSnapshotDescriber(s),
 			Recovery: func() uint64 { return a.identity.Get().Recovery.Generation },
@@ -109,18 +109,18 @@ func (a *Agent) newEndpoints(rt *config.Runtime, forwarder *forward.Forwarder) e
 		mirrorapi.New(d, a.leaderConfig.mirrors),
 		lineageapi.New(d, lineageapi.Config{
 			Guard:             a.guard,
-			API:               a.clientAPI(),
+			API:               a.apiWithCallerToken(),
 			ResolvesInPrimary: a.acls.ResolvesInPrimary,
 		}),
 		preparedqueryapi.New(d, preparedqueryapi.Config{
-			Datacenters:   wan.datacenterNames,
-			ExecuteRemote: a.runQueryInDatacenter,
+			Datacenters:   wan.datacenterNamesByDistance,
+			ExecuteRemote: a.runRemotePreparedQuery,
 			Imported:      peering.LookupService,
 		}),
 		caapi.New(d, caapi.Config{
 			Disabled: !rt.Connect.Enabled,
 			Initial:  initialCASettings(rt),
-			API:      client.New(a.guard.PinningTransport(a.clientAPI())),
+			API:      client.New(a.guard.PinningTransport(a.apiWithCallerToken())),
 			Token:    a.tokens.ReplicationToken,
 		}),
 		configentryapi.New(d, configentryapi.Config{
@@ -136,8 +136,8 @@ func (a *Agent) newEndpoints(rt *config.Runtime, forwarder *forward.Forwarder) e
 			Rules:           a.cache.Intentions,
 		}),
 		federationapi.New(d, federationapi.Config{
-			Names:        wan.datacenterNames,
-			API:          a.clientAPI(),
+			Names:        wan.datacenterNamesByDistance,
+			API:          a.apiWithCallerToken(),
 			ProbeServers: forwarder.ProbeServers,
 		}),
 		coordinateapi.New(d, coordinateapi.Config{
@@ -216,7 +216,7 @@ func (n endpointList) components() (all []lifecycle.Component) {
 	return all
 }
 
-func (n endpointList) replicatedState() (all []endpoint.Shared) {
+func (n endpointList) stateReplicatedFromPrimary() (all []endpoint.Shared) {
 	for _, e := range n {
 		if e.Shared.Name != "" {
 			all = append(all, e.Shared)

@@ -139,9 +139,9 @@ func (g *serverGauges) update() {
 	tx, _ := g.server.DB().Read()
 	objects := objectGauges{}
 	objects.addPeerings(g.metrics, tx, isLeader)
-	objects.addReplication(g.metrics, g.tasks.replication.Statuses(), time.Now())
-	objects.addMirrors(g.metrics, g.tasks.mirrors.States(), time.Now())
-	g.objects.replace(objects)
+	objects.addDatacenterReplication(g.metrics, g.tasks.replication.Statuses(), time.Now())
+	objects.addKVMirrors(g.metrics, g.tasks.mirrors.States(), time.Now())
+	g.objects.publishValues(objects)
 	expiring := 0
 	if sessions, _, err := session.List(nil, tx); err == nil && isLeader {
 		for _, s := range sessions {

@@ -38,7 +38,7 @@ func (a *Agent) newLANPool(rt *config.Runtime) (*gossip.Pool, error) {
 	}
 	c.ReconnectTimeout, c.OnUserEvent = rt.ReconnectTimeout, a.ref.handleUserEvent
 	c.HasJoinAddrs = len(rt.RetryJoin)+len(rt.Discover)+len(a.cfg.Join) > 0
-	return a.configureGossipPool(c, rt, rt.SerfLAN, rt.SerfLANAllowedCIDRs)
+	return a.newConfiguredGossipPool(c, rt, rt.SerfLAN, rt.SerfLANAllowedCIDRs)
 }
 
 // newWANPool creates the gossip pool of all datacenters' servers. It returns nil if the WAN port is disabled.
@@ -57,16 +57,16 @@ func (a *Agent) newWANPool(rt *config.Runtime) (*gossip.Pool, error) {
 		RetransmitMult: g.RetransmitMult,
 	}
 	c.ReconnectTimeout = rt.ReconnectTimeoutWAN
-	return a.configureGossipPool(c, rt, rt.SerfWAN, rt.SerfWANAllowedCIDRs)
+	return a.newConfiguredGossipPool(c, rt, rt.SerfWAN, rt.SerfWANAllowedCIDRs)
 }
 
-func (a *Agent) configureGossipPool(
-	c gossip.Config, rt *config.Runtime, addrs config.Endpoint, cidrs []string,
+func (a *Agent) newConfiguredGossipPool(
+	c gossip.Config, rt *config.Runtime, addrs config.Endpoint, allowedCIDRs []string,
 ) (*gossip.Pool, error) {
 	c.NodeName, c.Identity = rt.NodeName, gossipIdentity(rt, a.id, a.serverIdentity())
 	c.BindAddr, c.BindPort = addrs.Bind.Addr().String(), int(addrs.Bind.Port())
 	c.AdvertiseAddr, c.AdvertisePort = addrs.Advertise.Addr().String(), int(addrs.Advertise.Port())
-	for _, cidr := range cidrs {
+	for _, cidr := range allowedCIDRs {
 		p, err := netip.ParsePrefix(cidr)
 		if err != nil {
 			return nil, fmt.Errorf("allowed network %q of the %s pool: %w", cidr, c.Kind, err)
@@ -86,10 +86,10 @@ func (a *Agent) configureGossipPool(
 //
 // A server that published its cluster only later could join another cluster in the meantime, or
 // accept members of another one.
-func gossipIdentity(rt *config.Runtime, id string, server identity.Identity) gossip.Identity {
+func gossipIdentity(rt *config.Runtime, nodeID string, server identity.Identity) gossip.Identity {
 	ident := gossip.Identity{
 		ACLs:             rt.ACL.Enabled,
-		ID:               id,
+		ID:               nodeID,
 		RaftID:           server.Server,
 		Datacenter:       rt.Datacenter,
 		Build:            buildinfo.ConsulCompat + ":ctl" + buildinfo.Get().Version,

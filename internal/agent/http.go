@@ -12,8 +12,8 @@ import (
 	"github.com/ctl-sh/ctl/internal/httpapi/httpserver"
 )
 
-// initMux builds the HTTP API's mux from the routes of the agent and of its role.
-func (a *Agent) initMux(rt *config.Runtime) error {
+// initHTTPMux builds the HTTP API's mux from the routes of the agent and of its role.
+func (a *Agent) initHTTPMux(rt *config.Runtime) error {
 	allow, err := parseCIDRs("http_config.allow_write_http_from", rt.Config.HTTP.AllowWriteHTTPFrom)
 	if err != nil {
 		return err
@@ -44,7 +44,7 @@ func (a *Agent) initMux(rt *config.Runtime) error {
 		Admit:            a.limits.admitRequest,
 		BlockEndpoints:   rt.Config.HTTP.BlockEndpoints,
 		AllowWriteFrom:   allow,
-		AllowedHosts:     allowedHosts(rt),
+		AllowedHosts:     allowedBrowserHosts(rt),
 		AllowUnprintable: rt.DisableHTTPUnprintableCharFilter,
 		MaxUnreadBytes:   int64(rt.Limits.HTTPMaxUnreadBytes),
 
@@ -97,9 +97,9 @@ func addressTranslationDatacenter(rt *config.Runtime) string {
 	return ""
 }
 
-// allowedHosts returns the host names that browsers may use for this agent: those in the
+// allowedBrowserHosts returns the host names that browsers may use for this agent: those in the
 // configuration and all names that its own DNS resolves to it.
-func allowedHosts(rt *config.Runtime) []string {
+func allowedBrowserHosts(rt *config.Runtime) []string {
 	hosts := slices.Clone(rt.Config.HTTP.AllowedHosts)
 	for _, domain := range []string{rt.Domain, rt.AltDomain} {
 		if domain = strings.Trim(domain, "."); domain != "" {
@@ -109,12 +109,12 @@ func allowedHosts(rt *config.Runtime) []string {
 	return hosts
 }
 
-func parseCIDRs(key string, cidrs []string) ([]netip.Prefix, error) {
+func parseCIDRs(settingName string, cidrs []string) ([]netip.Prefix, error) {
 	var out []netip.Prefix
 	for _, c := range cidrs {
 		p, err := netip.ParsePrefix(c)
 		if err != nil {
-			return nil, fmt.Errorf("%s %q: %w", key, c, err)
+			return nil, fmt.Errorf("%s %q: %w", settingName, c, err)
 		}
 		out = append(out, p)
 	}

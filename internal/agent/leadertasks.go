@@ -36,7 +36,7 @@ func (a *Agent) initLeaderTaskConfig(rt *config.Runtime) error {
 			TempDir:    rt.DataDir,
 			Logger:     a.log,
 		}),
-		mirrors: mirror.NewManager(a.guard.PinningTransport(a.agentAPI()), a.log),
+		mirrors: mirror.NewManager(a.guard.PinningTransport(a.apiWithAgentToken()), a.log),
 	}
 	a.leaderConfig.configure(rt, entries)
 	return nil

@@ -46,7 +46,7 @@ func (a *Agent) openPorts(rt *config.Runtime) error {
 			}
 			*p.opened = append(*p.opened, ln)
 			if l.Network == "unix" {
-				if err := setSocketOwnership(l.Address, rt.Sockets); err != nil {
+				if err := setSocketOwnerAndMode(l.Address, rt.Sockets); err != nil {
 					return err
 				}
 			}
@@ -90,7 +90,7 @@ func (p *ports) close() {
 }
 
 // openListener opens a port. key names the setting for its address in error messages.
-func openListener(l config.Listener, key string) (net.Listener, error) {
+func openListener(l config.Listener, settingName string) (net.Listener, error) {
 	if l.Network == "unix" {
 		if err := os.MkdirAll(filepath.Dir(l.Address), 0o755); err != nil {
 			return nil, fmt.Errorf("create the directory of the unix socket: %w", err)
@@ -105,18 +105,18 @@ func openListener(l config.Listener, key string) (net.Listener, error) {
 	switch {
 	case errors.Is(err, syscall.EADDRINUSE):
 		return nil, fmt.Errorf("address %s is in use by another process%s; stop it, or change %s: %w",
-			l.Address, netutil.DescribePortOwner("tcp", l.Address), key, err)
+			l.Address, netutil.DescribePortOwner("tcp", l.Address), settingName, err)
 	case errors.Is(err, syscall.EADDRNOTAVAIL):
 		return nil, fmt.Errorf("address %s is not an address of this machine; change bind_addr, client_addr or %s: %w",
-			l.Address, key, err)
+			l.Address, settingName, err)
 	case err != nil:
-		return nil, fmt.Errorf("listen on %s (%s): %w", l.Address, key, err)
+		return nil, fmt.Errorf("listen on %s (%s): %w", l.Address, settingName, err)
 	}
 	return ln, nil
 }
 
-// setSocketOwnership sets the configured owner and mode of a unix socket.
-func setSocketOwnership(path string, s config.SocketOwner) error {
+// setSocketOwnerAndMode sets the configured owner and mode of a unix socket.
+func setSocketOwnerAndMode(path string, s config.SocketOwner) error {
 	if s.Mode != 0 {
 		if err := os.Chmod(path, s.Mode); err != nil {
 			return fmt.Errorf("set unix_sockets.mode: %w", err)

@@ -42,13 +42,13 @@ const (
 )
 
 // gcPercent returns the GC percentage for a live heap of this size.
-func gcPercent(live uint64, costly bool) int {
-	if live == 0 {
+func gcPercent(liveHeapBytes uint64, gcIsCostly bool) int {
+	if liveHeapBytes == 0 {
 		return maxPercent
 	}
-	small, large := int(minHeadroomBytes*100/live), int(largeHeadroomBytes*100/live)
+	small, large := int(minHeadroomBytes*100/liveHeapBytes), int(largeHeadroomBytes*100/liveHeapBytes)
 	mid := midPercent
-	if costly {
+	if gcIsCostly {
 		mid = costlyPercent
 	}
 	return min(max(small, min(mid, large), minPercent), maxPercent)
@@ -101,8 +101,8 @@ func (t *memoryTuner) observeHeap(h heapStats) (percent int, release bool) {
 	return gcPercent(h.live, t.costly > 0), release
 }
 
-// tuneMemory checks the heap periodically until ctx is canceled. It does nothing if the operator has set GOGC.
-func tuneMemory(ctx context.Context, ready func()) error {
+// runGCTuner checks the heap periodically until ctx is canceled. It does nothing if the operator has set GOGC.
+func runGCTuner(ctx context.Context, ready func()) error {
 	ready()
 	if os.Getenv("GOGC") != "" {
 		<-ctx.Done()

@@ -21,11 +21,11 @@ type Network interface {
 	Gossip(c *gossip.Config) error
 }
 
-func (a *Agent) listen(l config.Listener, key string) (net.Listener, error) {
+func (a *Agent) listen(l config.Listener, settingName string) (net.Listener, error) {
 	if a.cfg.Network != nil {
 		return a.cfg.Network.Listen(l.Network, l.Address)
 	}
-	return openListener(l, key)
+	return openListener(l, settingName)
 }
 
 func (a *Agent) rpcDialer(rt *config.Runtime) rpc.Dialer {

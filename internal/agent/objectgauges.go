@@ -14,8 +14,8 @@ import (
 // objectGauges contains the gauge values of objects that come and go, such as peerings.
 type objectGauges map[*metrics.Gauge]float64
 
-// replace sets the gauges to new values. Those that no longer have a value become NaN.
-func (o *objectGauges) replace(values objectGauges) {
+// publishValues sets the gauges to new values. Those that no longer have a value become NaN.
+func (o *objectGauges) publishValues(values objectGauges) {
 	for gauge := range *o {
 		if _, ok := values[gauge]; !ok {
 			gauge.Set(math.NaN())
@@ -44,8 +44,8 @@ func (o objectGauges) addPeerings(m *metrics.Metrics, tx *store.Txn, isLeader bo
 	}
 }
 
-// addReplication adds the gauges of table replication from the primary datacenter, which the leader runs.
-func (o objectGauges) addReplication(m *metrics.Metrics, all map[string]endpoint.ReplicationStatus, now time.Time) {
+// addDatacenterReplication adds the gauges of table replication from the primary datacenter, which the leader runs.
+func (o objectGauges) addDatacenterReplication(m *metrics.Metrics, all map[string]endpoint.ReplicationStatus, now time.Time) {
 	for _, c := range all {
 		lag := 0.0
 		if c.IsFailing() {
@@ -60,8 +60,8 @@ func (o objectGauges) addReplication(m *metrics.Metrics, all map[string]endpoint
 	}
 }
 
-// addMirrors adds the gauges of the KV mirrors that this server runs, by target prefix.
-func (o objectGauges) addMirrors(m *metrics.Metrics, states []mirror.State, now time.Time) {
+// addKVMirrors adds the gauges of the KV mirrors that this server runs, by target prefix.
+func (o objectGauges) addKVMirrors(m *metrics.Metrics, states []mirror.State, now time.Time) {
 	for i := range states {
 		s := &states[i]
 		label := metrics.Label{Name: "prefix", Value: s.Target}

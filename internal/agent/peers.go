@@ -50,15 +50,15 @@ func (a *Agent) peeringConfig(rt *config.Runtime) peeringapi.Config {
 }
 
 // publicHost returns a server's address for other clusters: its WAN address, if it is in the WAN pool.
-func publicHost(wan *gossip.Pool, s gossip.Server, datacenter string) string {
+func publicHost(wan *gossip.Pool, server gossip.Server, datacenter string) string {
 	if wan != nil {
-		name := gossip.WANName(s.Name, datacenter)
+		name := gossip.WANName(server.Name, datacenter)
 		for _, w := range wan.Members() {
 			if w.Name == name {
 				return w.Addr
 			}
 		}
 	}
-	host, _, _ := net.SplitHostPort(s.Addr) // it was built from a host and a port
+	host, _, _ := net.SplitHostPort(server.Addr) // it was built from a host and a port
 	return host
 }

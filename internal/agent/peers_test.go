@@ -34,7 +34,7 @@ func TestGaugesOfPeers(t *testing.T) {
 		tx, _ := db.Read()
 		values := objectGauges{}
 		values.addPeerings(m, tx, c.isLeader)
-		g.replace(values)
+		g.publishValues(values)
 		if got := gauge.Value(); got != c.want && !(math.IsNaN(got) && math.IsNaN(c.want)) {
 			t.Errorf("%s: %v, want %v", c.name, got, c.want)
 		}

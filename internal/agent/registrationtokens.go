@@ -14,13 +14,13 @@ import (
 // registrationTokens selects the tokens for the work that the agent does for registered services and checks:
 // anti-entropy, alias checks, proxy defaults and built-in proxies. A registration without a stored token is the agent's
 // own, and gets its token. A client's registration always has one.
-type registrationTokens struct{ acls *aclState }
+type registrationTokens struct{ acls *aclManager }
 
-// anonymousToken returns the token to store with the registration of a client that sent none.
+// tokenForAnonymousRegistration returns the token to store with the registration of a client that sent none.
 //
 // While the cluster has no ACLs and the agent has no token, there are no permissions to borrow, and the registration
 // becomes the agent's own: `ctl acl init` grants the agent the services of its node, so that they keep working.
-func (t registrationTokens) anonymousToken() string {
+func (t registrationTokens) tokenForAnonymousRegistration() string {
 	tokens := t.acls.tokens
 	if !t.acls.Enabled() && tokens.AgentToken() == "" && tokens.ConfigFileToken() == "" {
 		return ""
@@ -46,10 +46,10 @@ func (t registrationTokens) Resolve(ctx context.Context, stored string) (authz.A
 	return t.acls.Resolve(ctx, t.effectiveToken(stored))
 }
 
-// registrationAPI is like agentAPI, but for requests with a registration's stored token.
-func (a *Agent) registrationAPI() client.Transport {
+// apiWithRegistrationToken is like apiWithAgentToken, but for requests with a registration's stored token.
+func (a *Agent) apiWithRegistrationToken() client.Transport {
 	return inprocess.Transport(func(ctx context.Context, r *httpapi.WireRequest) *httpapi.WireResponse {
 		r.Token = registrationTokens{a.acls}.effectiveToken(r.Token)
-		return a.ref.do(ctx, r)
+		return a.ref.serveOwnRequest(ctx, r)
 	})
 }

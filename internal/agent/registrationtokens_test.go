@@ -31,7 +31,7 @@ func TestAnonymousRegistrationDoesNotGetAgentToken(t *testing.T) {
 			t.Fatal(err)
 		}
 		tokens := registrationTokens{a.acls}
-		stored := tokens.anonymousToken()
+		stored := tokens.tokenForAnonymousRegistration()
 		if err := own.Set("agent", "later"); err != nil {
 			t.Fatal(err)
 		}

@@ -26,7 +26,7 @@ func (a *Agent) Reload(context.Context) (needRestart []string, err error) {
 		a.log.Warn("configuration", "warning", w.String())
 	}
 	// Parse and validate everything before the first change.
-	defs, err := a.services.parseDefinitions(next)
+	defs, err := a.services.parseAndValidateDefinitions(next)
 	if err != nil {
 		return nil, err
 	}
@@ -50,7 +50,7 @@ func (a *Agent) Reload(context.Context) (needRestart []string, err error) {
 	if err := a.cfg.Logs.SetLevel(next.LogLevel); err != nil {
 		return nil, err
 	}
-	a.proxies.applyRateLimit(next)
+	a.proxies.setXDSUpdateRate(next)
 	if err := a.services.reload(next, defs); err != nil {
 		return nil, err
 	}
@@ -62,7 +62,7 @@ func (a *Agent) Reload(context.Context) (needRestart []string, err error) {
 	if a.dns != nil {
 		a.dns.SetSettings(dnsSettings(next))
 	}
-	if err := a.mux.SetAllowedHosts(allowedHosts(next)); err != nil {
+	if err := a.mux.SetAllowedHosts(allowedBrowserHosts(next)); err != nil {
 		return nil, err // cannot fail: the configuration has been validated
 	}
 	a.limits.configure(next.Limits.RequestLimits)

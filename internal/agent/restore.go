@@ -7,13 +7,13 @@ import (
 	"github.com/ctl-sh/ctl/internal/cluster/gossip"
 )
 
-// watchRestores resynchronizes this agent after each snapshot restore that a server reports, until ctx is canceled.
+// resyncAfterRestores resynchronizes this agent after each snapshot restore that a server reports, until ctx is canceled.
 // Gossip spreads the report and the roster confirms it over RPC, so it can be neither forged nor missed. A client agent
 // does the same when it moves to a rebuilt cluster.
 //
 // Blocking queries need no help: the restore wakes them. Those that wait to retry after an error, such as a token that
 // the cluster did not know before the restore, are woken by nextRestoreSignal.
-func (a *Agent) watchRestores(ctx context.Context, ready func()) error {
+func (a *Agent) resyncAfterRestores(ctx context.Context, ready func()) error {
 	ready()
 	servers := a.roster
 	for cluster := ""; ; {

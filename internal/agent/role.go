@@ -52,7 +52,7 @@ func (a *Agent) remoteOpsConfig(rt *config.Runtime) remoteops.Config {
 		Datacenter:  rt.Datacenter,
 		Allowed:     rt.RemoteOperations,
 		Gossip:      a.lan,
-		LocalAPI:    a.clientAPI(),
+		LocalAPI:    a.apiWithCallerToken(),
 		Logs:        a.cfg.Logs,
 		Authz:       a.acls,
 		Logger:      a.componentLogger("agent.remote_acts"),

@@ -56,9 +56,9 @@ func requestACLPhase(ctx context.Context, pool *rpc.Pool, addr string) (roster.L
 	return roster.LegacyProof{ACLPhase: body.Phase}, nil
 }
 
-// lookupNameHolder is [gossip.Pool.LookupNameHolder], except that a server that responds keeps its name whatever gossip
+// lookupNodeNameHolder is [gossip.Pool.LookupNameHolder], except that a server that responds keeps its name whatever gossip
 // reports.
-func (a *Agent) lookupNameHolder(name string) (id, address string, alive bool) {
+func (a *Agent) lookupNodeNameHolder(name string) (id, address string, alive bool) {
 	for _, s := range a.roster.RespondingServers() {
 		if host, _, err := net.SplitHostPort(s.Addr); err == nil && strings.EqualFold(s.Name, name) {
 			return s.ID, host, true

@@ -26,7 +26,7 @@ import (
 func Routes() []httpapi.Route {
 	a := &Agent{
 		log:          slog.New(slog.DiscardHandler),
-		acls:         &aclState{},
+		acls:         &aclManager{},
 		leaderConfig: &leaderTaskConfig{},
 	}
 	return slices.Concat(

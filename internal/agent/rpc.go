@@ -21,7 +21,7 @@ func (a *Agent) initRPCPool(rt *config.Runtime) error {
 	a.pool = rpc.NewPool(rpc.PoolConfig{
 		Dial:            a.tls.Dialer(tlsconf.ProtocolRPC, dial),
 		Identity:        a.rpcIdentity(),
-		MaxRequestBytes: maxRequestBytes(rt),
+		MaxRequestBytes: maxRPCRequestBytes(rt),
 		DialDatacenter: func(dc string) rpc.Dialer {
 			return rpc.Dialer(a.tls.DialerTo(dc, tlsconf.ProtocolRPC, dial))
 		},
@@ -36,9 +36,9 @@ func (a *Agent) initRPCPool(rt *config.Runtime) error {
 	return nil
 }
 
-// maxRequestBytes is the maximum size of a forwarded request: the largest body, plus a margin for the longest key
+// maxRPCRequestBytes is the maximum size of a forwarded request: the largest body, plus a margin for the longest key
 // and the headers.
-func maxRequestBytes(rt *config.Runtime) int {
+func maxRPCRequestBytes(rt *config.Runtime) int {
 	return max(rt.Limits.KVMaxValueSize, rt.Limits.TxnMaxReqLen, 1<<20) + 128<<10
 }
 

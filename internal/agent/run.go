@@ -57,9 +57,9 @@ func (a *Agent) components() []lifecycle.Component {
 	var all []lifecycle.Component
 	add := func(components ...lifecycle.Component) { all = append(all, components...) }
 	if rt.PidFile != "" {
-		add(lifecycle.Component{Name: "pid file", Run: pidFileRunner(rt.PidFile)})
+		add(lifecycle.Component{Name: "pid file", Run: newPIDFileRunFunc(rt.PidFile)})
 	}
-	add(lifecycle.Component{Name: "memory", Run: tuneMemory})
+	add(lifecycle.Component{Name: "memory", Run: runGCTuner})
 	add(lifecycle.Component{Name: "metrics", Run: a.metrics.Run})
 	add(lifecycle.Component{Name: "certificate files", Run: a.tls.Run})
 	add(a.proxies.listenerComponents()...)
@@ -76,14 +76,14 @@ func (a *Agent) components() []lifecycle.Component {
 	}
 	add(a.autoEncryptComponents(rt)...)
 	add(a.services.components()...)
-	add(lifecycle.Component{Name: "restores", Run: a.watchRestores})
+	add(lifecycle.Component{Name: "restores", Run: a.resyncAfterRestores})
 	add(a.xdsComponents(rt)...)
 	add(lifecycle.Component{Name: "watches", Run: a.watches.Run})
 	if !rt.DisableCoordinates {
 		add(a.coordinateSyncComponent(rt))
 	}
 	if a.dns != nil {
-		add(a.acls.dnsTokenCheckComponent(rt.ACL.TokenTTL))
+		add(a.acls.dnsTokenRefreshComponent(rt.ACL.TokenTTL))
 		add(lifecycle.Component{Name: "DNS", Run: a.dns.Run})
 	}
 	if rt.Server && !rt.DevMode {
@@ -93,12 +93,12 @@ func (a *Agent) components() []lifecycle.Component {
 		add(lifecycle.Component{Name: "retry join", Run: r.Run})
 	}
 	add(lifecycle.Component{Name: "gauges", Run: a.runGaugeUpdater})
-	add(lifecycle.Component{Name: "readiness", Run: a.notifyServiceManager})
+	add(lifecycle.Component{Name: "readiness", Run: a.runSystemdNotifier})
 	return all
 }
 
-// notifyServiceManager reports the agent's readiness and join progress to the service manager.
-func (a *Agent) notifyServiceManager(ctx context.Context, ready func()) error {
+// runSystemdNotifier reports the agent's readiness and join progress to the service manager.
+func (a *Agent) runSystemdNotifier(ctx context.Context, ready func()) error {
 	notify := a.cfg.Notify
 	if notify == nil {
 		notify = func(string) {}
@@ -118,7 +118,7 @@ func (a *Agent) notifyServiceManager(ctx context.Context, ready func()) error {
 	}
 }
 
-func pidFileRunner(path string) func(context.Context, func()) error {
+func newPIDFileRunFunc(path string) func(context.Context, func()) error {
 	return func(ctx context.Context, ready func()) error {
 		if err := os.MkdirAll(filepath.Dir(path), 0o755); err != nil {
 			return fmt.Errorf("create the directory of pid_file: %w", err)

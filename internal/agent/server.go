@@ -71,7 +71,7 @@ func (a *Agent) initServer(rt *config.Runtime) (err error) {
 		Pool:             a.pool,
 		Raft:             raft,
 		CompareInterval:  stateCompareInterval,
-		Autopilot:        autopilotSettings(rt),
+		Autopilot:        initialAutopilotSettings(rt),
 		DefaultWait:      rt.DefaultQueryTime,
 		MaxWait:          rt.MaxQueryTime,
 		LeaderHold:       rt.Performance.RPCHoldTimeout,
@@ -99,7 +99,7 @@ func (a *Agent) newServerRole(rt *config.Runtime) (*role, error) {
 	s, log := a.server, a.componentLogger("agent.server")
 	forwarder := a.newServerForwarder(rt, log)
 	endpoints := a.newEndpoints(rt, forwarder)
-	replicator := a.newReplicator(rt, endpoints.replicatedState(), log)
+	replicator := a.newDatacenterReplicator(rt, endpoints.stateReplicatedFromPrimary(), log)
 	hub := stream.New(stream.Config{DB: s.DB(), Logger: log})
 	streamAPI := a.newServerStreamAPI(rt, forwarder, endpoints.streamTopics(), hub)
 	recorder := a.newHistoryRecorder(rt, log)
@@ -111,7 +111,7 @@ func (a *Agent) newServerRole(rt *config.Runtime) (*role, error) {
 		return nil, fmt.Errorf("create the key for credentials: %w", err)
 	}
 	portComponents, err := a.clusterPortComponents(rt, log, []rpc.Registration{
-		forward.NewRPCHandler(a.ref.serveWire),
+		forward.NewRPCHandler(a.ref.serveForwardedRequest),
 		remoteOps.RPCHandler(),
 		issuer.RegisterRPC(),
 		recorder.TransferHandler(),
@@ -164,14 +164,14 @@ func (a *Agent) newServerForwarder(rt *config.Runtime, log *slog.Logger) *forwar
 	})
 }
 
-func (a *Agent) newReplicator(rt *config.Runtime, shared []endpoint.Shared, log *slog.Logger) *replication.Replicator {
+func (a *Agent) newDatacenterReplicator(rt *config.Runtime, shared []endpoint.Shared, log *slog.Logger) *replication.Replicator {
 	return replication.New(replication.Config{
 		Datacenter:       rt.Datacenter,
 		Primary:          rt.PrimaryDatacenter,
 		Shared:           shared,
 		DB:               a.server.DB(),
 		Reader:           a.server.Reader(),
-		Do:               a.ref.do,
+		Do:               a.ref.serveOwnRequest,
 		Token:            a.tokens.ReplicationToken,
 		TokenForRemoteDC: a.acls.TokenForRemoteDC,
 		Progress:         &a.leaderConfig.replication,
@@ -198,7 +198,7 @@ func (a *Agent) clusterPortComponents(
 	rt *config.Runtime, log *slog.Logger, handlers []rpc.Registration,
 ) ([]lifecycle.Component, error) {
 	c := rpc.DefaultServerConfig()
-	c.MaxRequestBytes = maxRequestBytes(rt)
+	c.MaxRequestBytes = maxRPCRequestBytes(rt)
 	c.Logger = log
 	c.Metrics = rpc.ServerMetrics{
 		Requests: a.metrics.Counter("rpc.request"),
@@ -206,14 +206,14 @@ func (a *Agent) clusterPortComponents(
 	}
 	var withoutCert []rpc.Registration
 	if rt.AutoEncrypt.AllowTLS {
-		withoutCert = append(withoutCert, autoencrypt.RegisterRPC(a.ref.serveWire))
+		withoutCert = append(withoutCert, autoencrypt.RegisterRPC(a.ref.serveForwardedRequest))
 	}
 	return a.server.PortComponents(c, handlers, withoutCert)
 }
 
 // reloadServer applies the changed settings that only a server has.
 func (a *Agent) reloadServer(rt *config.Runtime) error {
-	if err := a.server.Raft().Reload(raftReloadable(rt)); err != nil {
+	if err := a.server.Raft().Reload(reloadableRaftSettings(rt)); err != nil {
 		return err
 	}
 	a.clusterPort.SetMaxConnsPerClient(rt.Limits.RPCMaxConnsPerClient)

@@ -30,8 +30,8 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/logging"
 )
 
-// services contains this agent's services and checks, the check runner, and anti-entropy with the catalog.
-type services struct {
+// localServices contains this agent's services and checks, the check runner, and anti-entropy with the catalog.
+type localServices struct {
 	state  *local.State
 	runner *checks.Runner
 	sync   *antientropy.Syncer
@@ -40,7 +40,7 @@ type services struct {
 	sidecars *sidecar.Runner
 	events   *eventapi.API
 	lan      *gossip.Pool
-	acls     *aclState
+	acls     *aclManager
 	left     atomic.Bool // the node must be removed from the catalog
 	log      *slog.Logger
 }
@@ -48,12 +48,12 @@ type services struct {
 // initServices loads the registrations in the data directory and the definitions in the configuration.
 func (a *Agent) initServices(rt *config.Runtime) error {
 	log := a.componentLogger("agent.services")
-	s := &services{
+	s := &localServices{
 		lan:  a.lan,
 		acls: a.acls,
 		log:  log,
 	}
-	api := client.New(a.registrationAPI())
+	api := client.New(a.apiWithRegistrationToken())
 	var agentTLS func() *tls.Config
 	if rt.EnableAgentTLSForChecks {
 		agentTLS = a.tls.ClientConfig
@@ -88,7 +88,7 @@ func (a *Agent) initServices(rt *config.Runtime) error {
 		NameTaken:    a.lan.YieldName,
 		ServiceToken: a.tokens.ConfigFileToken,
 		Logger:       log,
-	}, s.state, client.New(leaveAwareTransport{a.registrationAPI(), &s.left}))
+	}, s.state, client.New(failAfterLeaveTransport{a.apiWithRegistrationToken(), &s.left}))
 	if rt.EnableCentralServiceConfig {
 		s.defaults = sidecar.NewDefaultsWatcher(s.state, api, log)
 	}
@@ -97,7 +97,7 @@ func (a *Agent) initServices(rt *config.Runtime) error {
 	if err := s.state.Load(); err != nil {
 		return fmt.Errorf("load the services stored in data_dir: %w", err)
 	}
-	d, err := s.parseDefinitions(rt)
+	d, err := s.parseAndValidateDefinitions(rt)
 	if err != nil {
 		return err
 	}
@@ -105,9 +105,9 @@ func (a *Agent) initServices(rt *config.Runtime) error {
 	return s.state.Reload(d.Services, d.Checks)
 }
 
-// leaveAwareTransport sends anti-entropy requests until the agent leaves. The leader deregisters a node that has left;
+// failAfterLeaveTransport sends anti-entropy requests until the agent leaves. The leader deregisters a node that has left;
 // the node must not register itself again while it still serves requests.
-type leaveAwareTransport struct {
+type failAfterLeaveTransport struct {
 	client.Transport
 	left *atomic.Bool
 }
@@ -115,7 +115,7 @@ type leaveAwareTransport struct {
 var errLeft = errors.New("this agent has left its cluster")
 
 // Do implements client.Transport.
-func (u leaveAwareTransport) Do(
+func (u failAfterLeaveTransport) Do(
 	ctx context.Context, method, path string, query url.Values, body []byte,
 ) (int, http.Header, []byte, error) {
 	if u.left.Load() {
@@ -132,19 +132,19 @@ func (a *Agent) catalogNode(rt *config.Runtime) local.Node {
 		Address:         rt.SerfLAN.Advertise.Addr().String(),
 		Datacenter:      rt.Datacenter,
 		TaggedAddresses: rt.TaggedAddresses,
-		Meta:            catalogMeta(rt),
+		Meta:            catalogNodeMeta(rt),
 	}
 }
 
-// catalogMeta returns this node's metadata, including the keys that every node has.
-func catalogMeta(rt *config.Runtime) map[string]string {
+// catalogNodeMeta returns this node's metadata, including the keys that every node has.
+func catalogNodeMeta(rt *config.Runtime) map[string]string {
 	meta := map[string]string{"consul-network-segment": "", "consul-version": buildinfo.ConsulCompat}
 	maps.Copy(meta, rt.NodeMeta)
 	return meta
 }
 
-// parseDefinitions parses the definitions in the configuration and logs invalid ones.
-func (s *services) parseDefinitions(rt *config.Runtime) (definitions.Definitions, error) {
+// parseAndValidateDefinitions parses and validates the services and checks in the configuration, and logs warnings.
+func (s *localServices) parseAndValidateDefinitions(rt *config.Runtime) (definitions.Definitions, error) {
 	d, err := definitions.Read(rt.Config)
 	for _, w := range d.Warnings {
 		s.log.Warn(w.String())
@@ -158,15 +158,15 @@ func (s *services) parseDefinitions(rt *config.Runtime) (definitions.Definitions
 	return d, nil
 }
 
-// reload applies configuration changes; d is the result of parseDefinitions.
-func (s *services) reload(rt *config.Runtime, d definitions.Definitions) error {
+// reload applies configuration changes; d is the result of parseAndValidateDefinitions.
+func (s *localServices) reload(rt *config.Runtime, d definitions.Definitions) error {
 	s.runner.SetDiscardOutput(rt.DiscardCheckOutput)
-	s.state.SetNodeMeta(catalogMeta(rt))
+	s.state.SetNodeMeta(catalogNodeMeta(rt))
 	return s.state.Reload(d.Services, d.Checks)
 }
 
 // newServiceAPI returns the endpoint for the agent's services.
-func (s *services) newServiceAPI(rt *config.Runtime, log *logging.Logs) *serviceapi.API {
+func (s *localServices) newServiceAPI(rt *config.Runtime, log *logging.Logs) *serviceapi.API {
 	return &serviceapi.API{
 		State:          s.state,
 		Push:           catalogPusher{s},
@@ -175,7 +175,7 @@ func (s *services) newServiceAPI(rt *config.Runtime, log *logging.Logs) *service
 		NodeName:       rt.NodeName,
 		Datacenter:     rt.Datacenter,
 		AllowScripts:   rt.EnableScriptChecks,
-		AnonymousToken: registrationTokens{s.acls}.anonymousToken,
+		AnonymousToken: registrationTokens{s.acls}.tokenForAnonymousRegistration,
 	}
 }
 
@@ -184,7 +184,7 @@ func (s *services) newServiceAPI(rt *config.Runtime, log *logging.Logs) *service
 const pushTimeout = 3 * time.Second
 
 // catalogPusher sends changes to the catalog, with a short timeout.
-type catalogPusher struct{ *services }
+type catalogPusher struct{ *localServices }
 
 // Push implements serviceapi.Pusher.
 func (s catalogPusher) Push(ctx context.Context) error {
@@ -197,13 +197,13 @@ func (s catalogPusher) Push(ctx context.Context) error {
 }
 
 // components returns the components for services and checks.
-func (s *services) components() []lifecycle.Component {
+func (s *localServices) components() []lifecycle.Component {
 	components := []lifecycle.Component{
 		{Name: "checks", Run: s.runner.Run},
 		{Name: "services", Run: s.state.Run},
 		{Name: "permissions of alias checks", Run: s.state.AuthorizeAliases},
 		{Name: "anti-entropy", Run: s.sync.Run},
-		{Name: "new servers", Run: s.watchServers},
+		{Name: "new servers", Run: s.syncWhenServerAppears},
 		{Name: "proxies of services", Run: s.sidecars.Run},
 	}
 	if s.defaults != nil {
@@ -212,9 +212,9 @@ func (s *services) components() []lifecycle.Component {
 	return components
 }
 
-// watchServers triggers a full sync with the catalog when a server appears, because it may be the first one that is
+// syncWhenServerAppears triggers a full sync with the catalog when a server appears, because it may be the first one that is
 // reachable.
-func (s *services) watchServers(ctx context.Context, ready func()) error {
+func (s *localServices) syncWhenServerAppears(ctx context.Context, ready func()) error {
 	ready()
 	for known := 0; ; {
 		_, changed := s.lan.Changes().Watch()
@@ -241,8 +241,8 @@ func (s *services) watchServers(ctx context.Context, ready func()) error {
 // sync.
 const eventRemoved = "ctl:removed"
 
-// notifyRemoval sends eventRemoved to a node's agent.
-func (a *Agent) notifyRemoval(node string) {
+// gossipCatalogRemoval sends eventRemoved to a node's agent.
+func (a *Agent) gossipCatalogRemoval(node string) {
 	if err := a.lan.FireUserEvent(eventRemoved, []byte(node), false); err != nil {
 		a.log.Debug("could not notify an agent of a removed service; it will detect the removal at its next comparison",
 			logging.KeyNode, node, logging.KeyError, err)
@@ -258,7 +258,7 @@ func (a *Agent) handleUserEvent(e gossip.UserEvent) {
 }
 
 // newEventAPI returns the endpoint for events, whose filters select agents by their services.
-func (s *services) newEventAPI(rt *config.Runtime) *eventapi.API {
+func (s *localServices) newEventAPI(rt *config.Runtime) *eventapi.API {
 	return &eventapi.API{
 		Fire: func(name string, payload []byte) error { return s.lan.FireUserEvent(name, payload, false) },
 		Services: func() (all []eventapi.Service) {

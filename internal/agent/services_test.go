@@ -12,9 +12,9 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/hclfile"
 )
 
-func newEmptyServices() *services {
+func newEmptyServices() *localServices {
 	log := slog.New(slog.DiscardHandler)
-	return &services{state: local.New(local.Config{Node: local.Node{Name: "n"}, Logger: log}, checks.New(checks.Config{}))}
+	return &localServices{state: local.New(local.Config{Node: local.Node{Name: "n"}, Logger: log}, checks.New(checks.Config{}))}
 }
 
 // TestInvalidDefinitionsAreRejected loads files with an invalid definition beside a valid one.
@@ -29,7 +29,7 @@ func TestInvalidDefinitionsAreRejected(t *testing.T) {
 			t.Fatal(err)
 		}
 		s := newEmptyServices()
-		_, err = s.parseDefinitions(&config.Runtime{Config: c})
+		_, err = s.parseAndValidateDefinitions(&config.Runtime{Config: c})
 		if err == nil {
 			t.Fatalf("%s was taken", text)
 		}
@@ -52,7 +52,7 @@ func TestSidecarsInConfigFiles(t *testing.T) {
 		t.Fatal(err)
 	}
 	s := newEmptyServices()
-	d, err := s.parseDefinitions(&config.Runtime{Config: c})
+	d, err := s.parseAndValidateDefinitions(&config.Runtime{Config: c})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -18,7 +18,7 @@ import (
 // raftSettings returns the settings of consensus, except those that the server sets.
 func raftSettings(rt *config.Runtime) consensus.Config {
 	c := consensus.DefaultConfig()
-	c.Reloadable = raftReloadable(rt)
+	c.Reloadable = reloadableRaftSettings(rt)
 	c.LeaderLease = c.Reloadable.HeartbeatTimeout
 	c.PreVoteDisabled = rt.RaftPrevoteDisabled
 	c.SegmentBytes = rt.RaftLogStore.WAL.SegmentSizeMB << 20
@@ -36,8 +36,8 @@ func raftSettings(rt *config.Runtime) consensus.Config {
 
 // mayJoinOtherAgents reports whether a join address may belong to an agent other than the one at self. The same list is
 // often used on all servers, so it may contain this one.
-func mayJoinOtherAgents(join []string, self config.Endpoint) bool {
-	return slices.ContainsFunc(join, func(address string) bool {
+func mayJoinOtherAgents(joinAddrs []string, self config.Endpoint) bool {
+	return slices.ContainsFunc(joinAddrs, func(address string) bool {
 		host := address
 		if h, _, err := net.SplitHostPort(address); err == nil {
 			host = h
@@ -51,8 +51,8 @@ func mayJoinOtherAgents(join []string, self config.Endpoint) bool {
 // until performance.rpc_hold_timeout.
 const leaderWaitPerAttempt = 250 * time.Millisecond
 
-// raftReloadable returns Raft's timeouts, scaled by the multiplier.
-func raftReloadable(rt *config.Runtime) consensus.Reloadable {
+// reloadableRaftSettings returns Raft's timeouts, scaled by the multiplier.
+func reloadableRaftSettings(rt *config.Runtime) consensus.Reloadable {
 	r := consensus.DefaultConfig().Reloadable
 	factor := time.Duration(rt.Performance.RaftMultiplier)
 	r.HeartbeatTimeout *= factor
@@ -63,8 +63,8 @@ func raftReloadable(rt *config.Runtime) consensus.Reloadable {
 	return r
 }
 
-// autopilotSettings returns the initial autopilot settings of a new cluster.
-func autopilotSettings(rt *config.Runtime) autopilot.Config {
+// initialAutopilotSettings returns the initial autopilot settings of a new cluster.
+func initialAutopilotSettings(rt *config.Runtime) autopilot.Config {
 	a := rt.Autopilot
 	return autopilot.Config{
 		CleanupDeadServers:      a.CleanupDeadServers,

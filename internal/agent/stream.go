@@ -21,7 +21,7 @@ func (a *Agent) newClientStreamAPI(rt *config.Runtime, f *forward.Forwarder, top
 		Authz:          a.acls,
 		Local:          streamAdapter{a},
 		StateTopics:    topics,
-		CheckReachable: newDatacenterProbe(a.clientAPI()),
+		CheckReachable: newDatacenterProbe(a.apiWithCallerToken()),
 		Upstream: func(ctx context.Context, req *streamapi.Request, receive func([]byte) error) error {
 			receiveChunk := func(c *streamapi.Chunk) error { return receive(c.Lines) }
 			return f.StreamToServer(ctx, func(ctx context.Context, addr string) error {
@@ -44,7 +44,7 @@ func (a *Agent) newServerStreamAPI(
 		Hub:            hub,
 		WaitForState:   a.server.Reader().AwaitComplete,
 		Raft:           a.server.Raft(),
-		CheckReachable: newDatacenterProbe(a.clientAPI()),
+		CheckReachable: newDatacenterProbe(a.apiWithCallerToken()),
 		Upstream: func(ctx context.Context, req *streamapi.Request, receive func([]byte) error) error {
 			remoteReq := *req
 			remoteReq.Token = a.acls.TokenForRemoteDC(req.Token)

@@ -32,13 +32,13 @@ type watchSpec struct {
 
 // initWatches builds the runner of the watches in the configuration.
 func (a *Agent) initWatches(rt *config.Runtime) error {
-	a.watches = &watchRunner{log: a.componentLogger("agent.watches"), api: a.agentAPI()}
+	a.watches = &watchRunner{log: a.componentLogger("agent.watches"), api: a.apiWithAgentToken()}
 	specs, err := a.watches.parseWatches(rt)
 	a.watches.desired.Set(specs)
 	return err
 }
 
-// parseWatches parses the watches in the configuration and logs invalid ones.
+// parseWatches parses the watches in the configuration. It fails at the first invalid one.
 func (w *watchRunner) parseWatches(rt *config.Runtime) ([]watchSpec, error) {
 	var list []watchSpec
 	seen := map[string]int{}

@@ -32,7 +32,7 @@ type proxyPorts struct {
 // initProxyPorts multiplexes the listeners of ports.grpc_tls between proxies and other clusters.
 func (a *Agent) initProxyPorts(rt *config.Runtime) error {
 	p := &proxyPorts{plain: a.ports.grpc, updates: rate.NewLimiter(0, 0)}
-	p.applyRateLimit(rt)
+	p.setXDSUpdateRate(rt)
 	for _, ln := range a.ports.grpcTLS {
 		port := netutil.NewALPNMux(ln, peerlink.Protocol)
 		p.shared = append(p.shared, port)
@@ -46,9 +46,9 @@ func (a *Agent) initProxyPorts(rt *config.Runtime) error {
 	return nil
 }
 
-// applyRateLimit applies xds.update_max_per_second. The burst is one second's worth of configurations, so that a change
+// setXDSUpdateRate applies xds.update_max_per_second. The burst is one second's worth of configurations, so that a change
 // that affects many proxies reaches all of them without delay.
-func (p *proxyPorts) applyRateLimit(rt *config.Runtime) {
+func (p *proxyPorts) setXDSUpdateRate(rt *config.Runtime) {
 	perSecond := rt.XDS.UpdateMaxPerSecond
 	p.updates.SetLimit(rate.Limit(perSecond))
 	p.updates.SetBurst(int(min(math.Ceil(perSecond), math.MaxInt32)))
@@ -78,11 +78,11 @@ func (a *Agent) xdsComponents(rt *config.Runtime) []lifecycle.Component {
 	}
 	server := xds.New(xds.Config{
 		Source: &envoy.Source{
-			API:           client.New(a.clientAPI()),
+			API:           client.New(a.apiWithCallerToken()),
 			UpdateLimiter: p.updates,
 			Logger:        log,
 		},
-		AuthorizeToken: a.acls.authorizeProxy,
+		AuthorizeToken: a.acls.requireAnyServiceWrite,
 		PlainListeners: p.plain,
 		TLSListeners:   secure,
 		TLS:            a.tls.GRPCConfig(),
@@ -91,8 +91,8 @@ func (a *Agent) xdsComponents(rt *config.Runtime) []lifecycle.Component {
 	return []lifecycle.Component{{Name: "configuration of proxies", Run: server.Run}}
 }
 
-// authorizeProxy fails unless a token has service:write on some service, which every proxy needs.
-func (a *aclState) authorizeProxy(ctx context.Context, token string) error {
+// requireAnyServiceWrite fails unless a token has service:write on some service, which every proxy needs.
+func (a *aclManager) requireAnyServiceWrite(ctx context.Context, token string) error {
 	return a.RequireAny(ctx, cmp.Or(token, a.tokens.DefaultToken()), authz.PermissionsFor(authz.Write, authz.Service))
 }
 

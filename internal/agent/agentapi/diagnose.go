@@ -49,16 +49,16 @@ func (a *API) handleRunDiagnostics(ctx context.Context, r *httpapi.Request) (*ht
 	defer unlock()
 	d := api.Diagnosis{Time: time.Now()}
 	if a.DataDir != "" {
-		d.DataDir = describeDataDir(a.DataDir)
+		d.DataDir = measureDataDir(a.DataDir)
 	}
-	if d.Gossip, err = a.describeGossip(ctx, members); err != nil {
+	if d.Gossip, err = a.probeAndDescribeGossip(ctx, members); err != nil {
 		return nil, err
 	}
 	return &httpapi.Response{Body: d}, nil
 }
 
-// describeDataDir measures the file system of dir. It writes and removes one small file.
-func describeDataDir(dir string) *api.DataDirInfo {
+// measureDataDir measures the file system of dir. It writes and removes one small file.
+func measureDataDir(dir string) *api.DataDirInfo {
 	info := &api.DataDirInfo{Path: dir}
 	usage, err := disk.UsageOf(dir)
 	if err == nil {

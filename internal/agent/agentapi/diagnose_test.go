@@ -9,7 +9,7 @@ import (
 
 func TestDataDirIsMeasuredAndLeftUnchanged(t *testing.T) {
 	dir := t.TempDir()
-	d := describeDataDir(dir)
+	d := measureDataDir(dir)
 	if d.Path != dir || d.Error != "" || d.TotalBytes == 0 || d.FreeBytes > d.TotalBytes {
 		t.Errorf("got %+v", d)
 	}
@@ -22,7 +22,7 @@ func TestDataDirIsMeasuredAndLeftUnchanged(t *testing.T) {
 }
 
 func TestDataDirThatCannotBeWritten(t *testing.T) {
-	d := describeDataDir(filepath.Join(t.TempDir(), "gone"))
+	d := measureDataDir(filepath.Join(t.TempDir(), "gone"))
 	if d.FsyncSeconds != nil || !strings.Contains(d.Error, "gone") {
 		t.Errorf("got %+v", d)
 	}

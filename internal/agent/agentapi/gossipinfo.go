@@ -11,9 +11,9 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/failure"
 )
 
-// describeGossip probes members. It returns nil if gossip is not running yet.
-func (a *API) describeGossip(ctx context.Context, members []string) (*api.GossipInfo, error) {
-	probes, err := a.Gossip.Probe(ctx, members...)
+// probeAndDescribeGossip probes members. It returns nil if gossip is not running yet.
+func (a *API) probeAndDescribeGossip(ctx context.Context, membersToProbe []string) (*api.GossipInfo, error) {
+	probes, err := a.Gossip.Probe(ctx, membersToProbe...)
 	switch {
 	case failure.Is(err, failure.Unavailable):
 		return nil, nil

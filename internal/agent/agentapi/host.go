@@ -130,7 +130,7 @@ func describeHost(root fs.FS, now time.Time) *hostInfo {
 	h.CPU, err = readCPUInfo(root)
 	note("cpu", err)
 	var up float64
-	err = scanFile(root, "proc/uptime", "%f", &up)
+	err = scanfFile(root, "proc/uptime", "%f", &up)
 	note("uptime", err)
 	if err == nil {
 		h.Host.Uptime = uint64(up)
@@ -139,7 +139,7 @@ func describeHost(root fs.FS, now time.Time) *hostInfo {
 	return h
 }
 
-func scanFile(root fs.FS, name, format string, into ...any) error {
+func scanfFile(root fs.FS, name, format string, into ...any) error {
 	b, err := fs.ReadFile(root, name)
 	if err == nil {
 		_, err = fmt.Sscanf(string(b), format, into...)

@@ -49,7 +49,7 @@ func (a *API) handleJoinCluster(ctx context.Context, r *httpapi.Request) (*httpa
 		return nil, err
 	}
 	_, err := a.Agent.Join(ctx, []string{address}, r.Query.Get("wan") != "")
-	return nil, wrapAsInvalid(err)
+	return nil, defaultKindToInvalid(err)
 }
 
 func (a *API) handleForceLeave(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
@@ -60,7 +60,7 @@ func (a *API) handleForceLeave(ctx context.Context, r *httpapi.Request) (*httpap
 	if err := authz.Require(ctx, a.Authz, r.Options.Token, authz.Operator, "", authz.Write); err != nil {
 		return nil, err
 	}
-	return nil, wrapAsInvalid(a.Agent.ForceLeave(ctx, node, r.Has("prune"), r.Has("wan")))
+	return nil, defaultKindToInvalid(a.Agent.ForceLeave(ctx, node, r.Has("prune"), r.Has("wan")))
 }
 
 func (a *API) handleLeaveCluster(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
@@ -68,7 +68,7 @@ func (a *API) handleLeaveCluster(ctx context.Context, r *httpapi.Request) (*http
 		return nil, err
 	}
 	// The agent leaves even if the client closes the connection.
-	return nil, wrapAsInvalid(a.Agent.Leave(context.WithoutCancel(ctx)))
+	return nil, defaultKindToInvalid(a.Agent.Leave(context.WithoutCancel(ctx)))
 }
 
 // handleReloadConfig responds without a body, as Consul does, unless some changed settings need a restart.
@@ -78,7 +78,7 @@ func (a *API) handleReloadConfig(ctx context.Context, r *httpapi.Request) (*http
 	}
 	needRestart, err := a.Agent.Reload(ctx)
 	if err != nil || len(needRestart) == 0 {
-		return nil, wrapAsInvalid(err)
+		return nil, defaultKindToInvalid(err)
 	}
 	return &httpapi.Response{Body: struct{ NeedRestart []string }{needRestart}}, nil
 }

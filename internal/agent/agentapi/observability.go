@@ -30,14 +30,14 @@ func (a *API) handleGetMetrics(ctx context.Context, r *httpapi.Request) (*httpap
 	if r.Query.Get("format") == "prometheus" || wantsPrometheus(r.Header["Accept"]) {
 		return a.handleGetPrometheusMetrics(ctx, r)
 	}
-	return a.renderMetrics(ctx, r, "", a.Metrics.WriteJSON)
+	return a.authorizeAndRenderMetrics(ctx, r, "", a.Metrics.WriteJSON)
 }
 
 func (a *API) handleGetPrometheusMetrics(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
-	return a.renderMetrics(ctx, r, prometheusText, a.Metrics.WritePrometheus)
+	return a.authorizeAndRenderMetrics(ctx, r, prometheusText, a.Metrics.WritePrometheus)
 }
 
-func (a *API) renderMetrics(ctx context.Context, r *httpapi.Request, contentType string, write func(io.Writer) error) (*httpapi.Response, error) {
+func (a *API) authorizeAndRenderMetrics(ctx context.Context, r *httpapi.Request, contentType string, write func(io.Writer) error) (*httpapi.Response, error) {
 	if err := a.requireAgentAccess(ctx, r, authz.Read); err != nil {
 		return nil, err
 	}

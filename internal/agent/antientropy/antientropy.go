@@ -146,7 +146,7 @@ func (s *Syncer) Resync() {
 // it.
 func (s *Syncer) Push(ctx context.Context) error {
 	failing := s.failing.Load()
-	if failing && !s.hasLeader(ctx) {
+	if failing && !s.clusterHasLeader(ctx) {
 		return errFailing
 	}
 	want := s.state.Changed().Get()
@@ -167,9 +167,9 @@ func (s *Syncer) Push(ctx context.Context) error {
 	return err
 }
 
-// hasLeader reports whether there is a leader. A sync that failed just before an election, as when a cluster starts,
+// clusterHasLeader reports whether there is a leader. A sync that failed just before an election, as when a cluster starts,
 // can then be retried immediately.
-func (s *Syncer) hasLeader(ctx context.Context) bool {
+func (s *Syncer) clusterHasLeader(ctx context.Context) bool {
 	ctx, cancel := context.WithTimeout(ctx, leaderTimeout)
 	defer cancel()
 	var leader string
@@ -191,23 +191,23 @@ func (s *Syncer) lockSync(ctx context.Context) error {
 func (s *Syncer) unlockSync() { <-s.syncLock }
 
 // fullSync runs a full sync. The caller holds syncLock.
-func (s *Syncer) fullSync(ctx context.Context, stale bool) error {
-	a, err := s.fetchNodeState(ctx, stale)
+func (s *Syncer) fullSync(ctx context.Context, allowStale bool) error {
+	a, err := s.fetchNodeFromCatalog(ctx, allowStale)
 	if err != nil {
 		return err
 	}
 	if s.fullSyncDone.Load() && s.computeFingerprint(a) == s.lastInSync {
-		return s.writePendingChanges(ctx) // no difference last time, and no change since
+		return s.sendPendingChanges(ctx) // no difference last time, and no change since
 	}
 	s.lastInSync = syncFingerprint{}
-	remote, err := s.decodeNodeState(ctx, a)
+	remote, err := s.decodeNodeAndFetchRemovals(ctx, a)
 	if err != nil {
 		return err
 	}
 	before := s.computeFingerprint(a)
 	s.state.Compare(remote)
 	s.fullSyncDone.Store(true)
-	if err := s.writePendingChanges(ctx); err != nil {
+	if err := s.sendPendingChanges(ctx); err != nil {
 		return err
 	}
 	if s.computeFingerprint(a) == before { // every difference counts as a change
@@ -253,15 +253,15 @@ func (s *Syncer) Run(ctx context.Context, ready func()) error {
 }
 
 // awaitNextSync waits until a sync is due, and returns its mode, which is at least due.
-func (s *Syncer) awaitNextSync(ctx context.Context, due syncMode, changed <-chan struct{}, timer *time.Timer) syncMode {
+func (s *Syncer) awaitNextSync(ctx context.Context, minMode syncMode, changed <-chan struct{}, timer *time.Timer) syncMode {
 	full := s.fullSyncCh
 	for {
 		select {
 		case <-changed:
 			backoff.Sleep(ctx, batchDelay)
-			return due
+			return minMode
 		case <-timer.C:
-			return max(due, syncFull)
+			return max(minMode, syncFull)
 		case <-full:
 			// Jitter keeps the agents from syncing at the same time; changes do not wait for it.
 			timer.Reset(s.scaledJitter(serverDelay))
@@ -269,9 +269,9 @@ func (s *Syncer) awaitNextSync(ctx context.Context, due syncMode, changed <-chan
 		case <-s.recheckCh:
 			return syncFullConsistent
 		case <-s.recoveredCh:
-			return max(due, syncFull)
+			return max(minMode, syncFull)
 		case <-ctx.Done():
-			return due
+			return minMode
 		}
 	}
 }
@@ -300,15 +300,15 @@ func (s *Syncer) syncLocked(ctx context.Context, mode syncMode) (err error) {
 	if full {
 		err = s.fullSync(ctx, mode != syncFullConsistent)
 	} else {
-		err = s.writePendingChanges(ctx)
+		err = s.sendPendingChanges(ctx)
 	}
 	switch {
 	case failure.Is(err, failure.PermissionDenied): // a denied read; a denied write is not an error
-		s.reportStuck("the agent token is denied: " + err.Error())
+		s.reportErrorIfRepeated("the agent token is denied: " + err.Error())
 		items := slices.DeleteFunc(s.state.PendingUncompared(), func(i local.Item) bool { return s.tokenForItem(&i) == "" })
-		err = cmp.Or(s.writeItems(ctx, items), err)
+		err = cmp.Or(s.sendItemsInPhases(ctx, items), err)
 	case failure.Is(err, failure.Conflict):
-		s.reportStuck(err.Error())
+		s.reportErrorIfRepeated(err.Error())
 	case err == nil && full:
 		s.stuck = false
 		s.state.SetSyncError("")
@@ -326,8 +326,8 @@ func (s *Syncer) syncLocked(ctx context.Context, mode syncMode) (err error) {
 	return nil
 }
 
-// reportStuck publishes the reason of a failure when it repeats: a single one is normal while a cluster starts.
-func (s *Syncer) reportStuck(reason string) {
+// reportErrorIfRepeated publishes the reason of a failure when it repeats: a single one is normal while a cluster starts.
+func (s *Syncer) reportErrorIfRepeated(reason string) {
 	if s.stuck {
 		s.state.SetSyncError(reason)
 	}

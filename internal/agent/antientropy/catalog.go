@@ -21,14 +21,14 @@ type nodeResponses struct {
 	services, checks []byte
 }
 
-// fetchNodeState reads this node's state from the catalog. With stale, any server can respond, even if it lags:
+// fetchNodeFromCatalog reads this node's state from the catalog. With stale, any server can respond, even if it lags:
 // resending a change does no harm.
-func (s *Syncer) fetchNodeState(ctx context.Context, stale bool) (a nodeResponses, err error) {
+func (s *Syncer) fetchNodeFromCatalog(ctx context.Context, allowStale bool) (a nodeResponses, err error) {
 	name := url.PathEscape(s.state.Node().Name)
-	if a.services, err = s.getFromAPI(ctx, "/v1/catalog/node/"+name, stale, nil); err != nil {
+	if a.services, err = s.getFromAPI(ctx, "/v1/catalog/node/"+name, allowStale, nil); err != nil {
 		return a, fmt.Errorf("read the services of this node: %w", err)
 	}
-	if a.checks, err = s.getFromAPI(ctx, "/v1/health/node/"+name, stale, nil); err != nil {
+	if a.checks, err = s.getFromAPI(ctx, "/v1/health/node/"+name, allowStale, nil); err != nil {
 		return a, fmt.Errorf("read the checks of this node: %w", err)
 	}
 	return a, nil
@@ -47,9 +47,9 @@ func (s *Syncer) computeFingerprint(a nodeResponses) syncFingerprint {
 	return syncFingerprint{maphash.Bytes(seed, a.services), maphash.Bytes(seed, a.checks), s.state.Changed().Get()}
 }
 
-// decodeNodeState decodes the responses. If a registration that the catalog had is missing, it also fetches the
+// decodeNodeAndFetchRemovals decodes the responses. If a registration that the catalog had is missing, it also fetches the
 // removals with a consistent read, so that this agent does not restore a removed registration.
-func (s *Syncer) decodeNodeState(ctx context.Context, a nodeResponses) (*local.Remote, error) {
+func (s *Syncer) decodeNodeAndFetchRemovals(ctx context.Context, a nodeResponses) (*local.Remote, error) {
 	remote := &local.Remote{}
 	var node *struct {
 		Node     *local.RemoteNode
@@ -66,7 +66,7 @@ func (s *Syncer) decodeNodeState(ctx context.Context, a nodeResponses) (*local.R
 		if err := json.Unmarshal(a.checks, &remote.Checks); err != nil {
 			return nil, fmt.Errorf("read the checks of this node: %w", err)
 		}
-		if err := s.checkNodeOwner(ctx, remote.Node); err != nil {
+		if err := s.checkNodeIDConflict(ctx, remote.Node); err != nil {
 			return nil, err
 		}
 	}
@@ -78,10 +78,10 @@ func (s *Syncer) decodeNodeState(ctx context.Context, a nodeResponses) (*local.R
 	return remote, err
 }
 
-// checkNodeOwner fails with Conflict if the node in the catalog has this agent's name but another node ID. Usually this
+// checkNodeIDConflict fails with Conflict if the node in the catalog has this agent's name but another node ID. Usually this
 // agent has a new node ID or replaces a dead agent, and the leader soon assigns the node to it. If gossip shows the
 // leader that the other agent is alive, the name belongs to that host.
-func (s *Syncer) checkNodeOwner(ctx context.Context, remote *local.RemoteNode) error {
+func (s *Syncer) checkNodeIDConflict(ctx context.Context, remote *local.RemoteNode) error {
 	node := s.state.Node()
 	if remote == nil || remote.ID == "" || strings.EqualFold(remote.ID, node.ID) {
 		return nil
@@ -117,14 +117,14 @@ func (s *Syncer) fetchRemovals(ctx context.Context) (local.Removed, error) {
 }
 
 // getFromAPI decodes the response for path into into, and returns its body.
-func (s *Syncer) getFromAPI(ctx context.Context, path string, stale bool, into any) ([]byte, error) {
-	resp, err := s.api.Get(ctx, path, client.Options{Datacenter: s.state.Node().Datacenter, Stale: stale}, into)
+func (s *Syncer) getFromAPI(ctx context.Context, path string, allowStale bool, into any) ([]byte, error) {
+	resp, err := s.api.Get(ctx, path, client.Options{Datacenter: s.state.Node().Datacenter, Stale: allowStale}, into)
 	return resp.Body, err
 }
 
-// classifyRejection changes the kind of an error to Invalid if the catalog will never accept the change.
+// markPermanentRejectionInvalid changes the kind of an error to Invalid if the catalog will never accept the change.
 // Other errors remain: PermissionDenied, and those after which a retry may succeed.
-func classifyRejection(err error) error {
+func markPermanentRejectionInvalid(err error) error {
 	if _, responded := errors.AsType[*client.StatusError](err); !responded {
 		return err
 	}
@@ -147,8 +147,8 @@ const (
 	maxParallelBatches = 3
 )
 
-// writePendingChanges sends all pending changes.
-func (s *Syncer) writePendingChanges(ctx context.Context) error {
+// sendPendingChanges sends all pending changes.
+func (s *Syncer) sendPendingChanges(ctx context.Context) error {
 	if unverified := s.state.Unverified(); unverified != nil {
 		removed, err := s.fetchRemovals(ctx)
 		if err != nil {
@@ -156,11 +156,11 @@ func (s *Syncer) writePendingChanges(ctx context.Context) error {
 		}
 		s.state.Verify(unverified, removed)
 	}
-	return s.writeItems(ctx, s.state.Pending())
+	return s.sendItemsInPhases(ctx, s.state.Pending())
 }
 
-// writeItems sends first deregistrations and the node, then services with their checks, then other checks.
-func (s *Syncer) writeItems(ctx context.Context, pending []local.Item) error {
+// sendItemsInPhases sends first deregistrations and the node, then services with their checks, then other checks.
+func (s *Syncer) sendItemsInPhases(ctx context.Context, pending []local.Item) error {
 	var phases [3][]local.Item
 	for _, item := range pending {
 		phase := 2
@@ -234,7 +234,7 @@ func (s *Syncer) buildBatches(items []local.Item) ([]*batch, error) {
 // sendBatches sends batches, some of them in parallel, and stops at the first failure.
 func (s *Syncer) sendBatches(ctx context.Context, batches []*batch) error {
 	if len(batches) == 1 {
-		return s.sendWithFallback(ctx, batches[0])
+		return s.sendBatchOrEach(ctx, batches[0])
 	}
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
@@ -243,7 +243,7 @@ func (s *Syncer) sendBatches(ctx context.Context, batches []*batch) error {
 	for range min(maxParallelBatches, len(batches)) {
 		group.Go(func() {
 			for b := range next {
-				if err := s.sendWithFallback(ctx, b); err != nil {
+				if err := s.sendBatchOrEach(ctx, b); err != nil {
 					cancel(err)
 				}
 			}
@@ -262,9 +262,9 @@ func (s *Syncer) sendBatches(ctx context.Context, batches []*batch) error {
 	return context.Cause(ctx)
 }
 
-// sendWithFallback sends a batch in one request, or in one request per change if the servers do not support
+// sendBatchOrEach sends a batch in one request, or in one request per change if the servers do not support
 // batches.
-func (s *Syncer) sendWithFallback(ctx context.Context, b *batch) error {
+func (s *Syncer) sendBatchOrEach(ctx context.Context, b *batch) error {
 	if len(b.messages) > 1 {
 		err := s.sendBatch(ctx, b)
 		if !failure.Is(err, failure.NotFound) {
@@ -322,9 +322,9 @@ func (s *Syncer) sendBatch(ctx context.Context, b *batch) error {
 		if r != nil {
 			// The kind depends on the status. NoLeader, which has the same status as a rejection, fails the whole
 			// request.
-			err = classifyRejection(failure.Wrap(failure.KindOfStatus(r.Status), &client.StatusError{Status: r.Status, Text: r.Text}))
+			err = markPermanentRejectionInvalid(failure.Wrap(failure.KindOfStatus(r.Status), &client.StatusError{Status: r.Status, Text: r.Text}))
 		}
-		if err := s.recordResult(ctx, b.token, &b.messages[i], err); err != nil {
+		if err := s.handleChangeResult(ctx, b.token, &b.messages[i], err); err != nil {
 			return err
 		}
 	}
@@ -338,7 +338,7 @@ func (s *Syncer) sendChange(ctx context.Context, token string, m *encodedChange)
 		path = deregisterPath
 	}
 	_, err := s.putToCatalog(ctx, path, token, m.body)
-	return s.recordResult(ctx, token, m, err)
+	return s.handleChangeResult(ctx, token, m, err)
 }
 
 // putToCatalog sends a write. It returns an error if the write is rejected.
@@ -348,12 +348,12 @@ func (s *Syncer) putToCatalog(ctx context.Context, path, token string, body json
 		query.Set("origin", "agent") // the agent needs no notification about its own change
 	}
 	resp, err := s.api.Put(ctx, path, client.Options{Token: token, Query: query}, body, nil)
-	return resp.Body, classifyRejection(err)
+	return resp.Body, markPermanentRejectionInvalid(err)
 }
 
-// recordResult records the result of a change that was sent with token. A rejected change counts as sent. If a token
+// handleChangeResult records the result of a change that was sent with token. A rejected change counts as sent. If a token
 // other than the agent's is denied, the agent's token is used to retry a deregistration, or to report failing checks.
-func (s *Syncer) recordResult(ctx context.Context, token string, m *encodedChange, err error) error {
+func (s *Syncer) handleChangeResult(ctx context.Context, token string, m *encodedChange, err error) error {
 	denied := failure.Is(err, failure.PermissionDenied)
 	switch {
 	case err == nil:
@@ -363,7 +363,7 @@ func (s *Syncer) recordResult(ctx context.Context, token string, m *encodedChang
 	case denied:
 		s.log.Warn("the catalog refused a change: blocked by ACLs", "what", m.description, logging.KeyError, err)
 		if token != "" {
-			if err := s.reportFailingChecks(ctx, m.item.Checks); err != nil {
+			if err := s.sendFailingChecksAsAgent(ctx, m.item.Checks); err != nil {
 				return err
 			}
 		}

@@ -13,15 +13,15 @@ import (
 
 const degradePath = "/v1/ctl/catalog/degrade"
 
-// blockedNote is appended to the output of a check that reportFailingChecks sends. It explains why a check stays
+// blockedNote is appended to the output of a check that sendFailingChecksAsAgent sends. It explains why a check stays
 // critical in the catalog after it has recovered.
 const blockedNote = "\nThe token of this registration is denied, so a recovery will not reach the catalog: " +
 	"register it again with a valid token."
 
-// reportFailingChecks sends the status of the failing checks in list with the agent's token, so that a service whose token
+// sendFailingChecksAsAgent sends the status of the failing checks in list with the agent's token, so that a service whose token
 // was deleted does not stay healthy in the catalog. The client gains nothing by it: the servers change only a check that
 // they already have for the same service, only its status and output, and only for the worse; or they start maintenance.
-func (s *Syncer) reportFailingChecks(ctx context.Context, list []*local.Check) error {
+func (s *Syncer) sendFailingChecksAsAgent(ctx context.Context, list []*local.Check) error {
 	for _, c := range list {
 		if c.Status == api.Passing {
 			continue

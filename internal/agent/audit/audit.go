@@ -105,7 +105,7 @@ func (l *Log) Begin(ctx context.Context, token string) func(*httpapi.AuditEvent)
 		if strings.HasPrefix(e.Pattern, "/v1/acl/token/") && e.Value != "" && l.isTokenSecret(ctx, e.Value) {
 			e.Value = "a secret instead of an accessor"
 		}
-		entry.Object, entry.Options = describeObject(e), formatQueryParams(e.Query)
+		entry.Object, entry.Options = describeRequestTarget(e), formatAllowlistedParams(e.Query)
 		l.lines.Write(encodeLine(entry))
 	}
 }

@@ -78,8 +78,8 @@ func Describe(pattern string, decoded any) string {
 		}
 	case interface{ Key() (kind, name string) }: // a configuration entry
 		kind, name := v.Key()
-		list.add("Kind", kind)
-		list.add("Name", name)
+		list.addIfNonEmpty("Kind", kind)
+		list.addIfNonEmpty("Name", name)
 	default:
 		if pattern == batchRoute {
 			list.addCatalogChanges(reflect.ValueOf(v))
@@ -89,8 +89,8 @@ func Describe(pattern string, decoded any) string {
 	return list.String()
 }
 
-// describeObject returns the names of a request's target: the name in the path, and fields of the bodies.
-func describeObject(e *httpapi.AuditEvent) string {
+// describeRequestTarget returns the names of a request's target: the name in the path, and fields of the bodies.
+func describeRequestTarget(e *httpapi.AuditEvent) string {
 	parts := []string{truncateText(e.Value, maxName), e.Object}
 	if rejected := e.Status >= 400 && e.Status < 500; e.Object == "" && !rejected {
 		parts[1] = describeUnconfirmedBody(e.Pattern, e.Body)
@@ -113,8 +113,8 @@ type nameList struct {
 
 type labeledName struct{ label, value string }
 
-// add adds a name, unless its value is empty.
-func (n *nameList) add(label, value string) {
+// addIfNonEmpty adds a name, unless its value is empty.
+func (n *nameList) addIfNonEmpty(label, value string) {
 	if value != "" {
 		n.addEntry(label+"=", value)
 	}
@@ -141,7 +141,7 @@ func (n *nameList) addField(v reflect.Value, path, rest string) {
 	switch v = reflect.Indirect(v); v.Kind() { //nolint:exhaustive // other kinds contain no names
 	case reflect.String:
 		if rest == "" {
-			n.add(path, v.String())
+			n.addIfNonEmpty(path, v.String())
 		}
 	case reflect.Slice:
 		for i := range v.Len() {
@@ -238,12 +238,12 @@ func quoteIfNeeded(value string) string {
 }
 
 // truncateText returns text or, if it is longer than limit bytes, its beginning with an ellipsis.
-func truncateText(text string, limit int) string {
+func truncateText(text string, maxBytes int) string {
 	const ellipsis = "…"
-	if len(text) <= limit {
+	if len(text) <= maxBytes {
 		return text
 	}
-	return strings.ToValidUTF8(text[:limit-len(ellipsis)], "") + ellipsis
+	return strings.ToValidUTF8(text[:maxBytes-len(ellipsis)], "") + ellipsis
 }
 
 // loggedParams are the parameters of requests that decide what is changed. Others, such as the token, are not written.
@@ -252,8 +252,8 @@ var loggedParams = []string{
 	"replace-existing-checks", "source", "wan",
 }
 
-// formatQueryParams formats those of loggedParams that a request has.
-func formatQueryParams(q url.Values) string {
+// formatAllowlistedParams formats those of loggedParams that a request has.
+func formatAllowlistedParams(q url.Values) string {
 	var list []string
 	for _, name := range loggedParams {
 		if q.Has(name) {

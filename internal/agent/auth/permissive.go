@@ -59,15 +59,15 @@ func (l *permissiveAuthorizer) Explain(r authz.Resource, name string, a authz.Ac
 
 // Allow implements authz.Authorizer.
 func (l *permissiveAuthorizer) Allow(r authz.Resource, name string, a authz.Access) bool {
-	return l.Authorizer.Allow(r, name, a) || l.allowAndRecord(r, name, a)
+	return l.Authorizer.Allow(r, name, a) || l.recordDenialAndAllow(r, name, a)
 }
 
 // AllowPrefix implements authz.Authorizer.
 func (l *permissiveAuthorizer) AllowPrefix(r authz.Resource, prefix string, a authz.Access) bool {
-	return l.Authorizer.AllowPrefix(r, prefix, a) || l.allowAndRecord(r, prefix+"…", a)
+	return l.Authorizer.AllowPrefix(r, prefix, a) || l.recordDenialAndAllow(r, prefix+"…", a)
 }
 
-func (l *permissiveAuthorizer) allowAndRecord(r authz.Resource, name string, a authz.Access) bool {
+func (l *permissiveAuthorizer) recordDenialAndAllow(r authz.Resource, name string, a authz.Access) bool {
 	if r == authz.ACL {
 		return false // tokens must stay secret
 	}
@@ -121,10 +121,10 @@ func (r *denialLog) record(accessor, client string, resource authz.Resource, nam
 }
 
 // clearForClient removes a client's denials, or all if client is "".
-func (r *denialLog) clearForClient(client string) {
+func (r *denialLog) clearForClient(clientAddr string) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.list = slices.DeleteFunc(r.list, func(f *Denial) bool { return client == "" || f.Client == client })
+	r.list = slices.DeleteFunc(r.list, func(f *Denial) bool { return clientAddr == "" || f.Client == clientAddr })
 }
 
 // sortedDenials returns copies of the denials, sorted by client.

@@ -88,13 +88,13 @@ func (r *remoteTokens) getOrFetchEntry(ctx context.Context, token string) (*remo
 	case e != nil && now.Sub(e.fetchedAt) < ttl:
 		return e, nil
 	case e != nil && r.cfg.DownPolicy == DownAsync:
-		go func() { _, _ = r.refreshEntry(context.WithoutCancel(ctx), token) }() // the next request tries again
+		go func() { _, _ = r.refreshEntryCoalesced(context.WithoutCancel(ctx), token) }() // the next request tries again
 		return e, nil
 	}
-	if e != nil && r.isPrimaryDown(ctx, token) { // an uncached token may be valid: the datacenter may have recovered
-		return r.applyDownPolicy(e), nil
+	if e != nil && r.checkPrimaryDownAndRetry(ctx, token) { // an uncached token may be valid: the datacenter may have recovered
+		return r.entryUnderDownPolicy(e), nil
 	}
-	fresh, err := r.refreshEntry(ctx, token)
+	fresh, err := r.refreshEntryCoalesced(ctx, token)
 	switch {
 	case err == nil:
 		return fresh, nil
@@ -103,7 +103,7 @@ func (r *remoteTokens) getOrFetchEntry(ctx context.Context, token string) (*remo
 	case ctx.Err() != nil:
 		return nil, ctx.Err()
 	}
-	return r.applyDownPolicy(e), nil
+	return r.entryUnderDownPolicy(e), nil
 }
 
 const (
@@ -114,9 +114,9 @@ const (
 	primaryDownPeriod = 30 * time.Second
 )
 
-// isPrimaryDown reports whether the primary datacenter recently failed to respond. It periodically retries in the
+// checkPrimaryDownAndRetry reports whether the primary datacenter recently failed to respond. It periodically retries in the
 // background.
-func (r *remoteTokens) isPrimaryDown(ctx context.Context, token string) bool {
+func (r *remoteTokens) checkPrimaryDownAndRetry(ctx context.Context, token string) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	now := time.Now()
@@ -126,7 +126,7 @@ func (r *remoteTokens) isPrimaryDown(ctx context.Context, token string) bool {
 	}
 	if since > primaryRetryInterval {
 		r.lastFailure = now
-		go func() { _, _ = r.refreshEntry(context.WithoutCancel(ctx), token) }() // records whether there is a response
+		go func() { _, _ = r.refreshEntryCoalesced(context.WithoutCancel(ctx), token) }() // records whether there is a response
 	}
 	return true
 }
@@ -158,8 +158,8 @@ func (r *remoteTokens) rulesForToken(ctx context.Context, token string) (*aclapi
 	return found, nil
 }
 
-// applyDownPolicy returns the entry to use while no server responds. cached may be nil.
-func (r *remoteTokens) applyDownPolicy(cached *remoteEntry) *remoteEntry {
+// entryUnderDownPolicy returns the entry to use while no server responds. cached may be nil.
+func (r *remoteTokens) entryUnderDownPolicy(cached *remoteEntry) *remoteEntry {
 	allow := r.cfg.Allow
 	switch r.cfg.DownPolicy {
 	case DownAllow:
@@ -174,12 +174,12 @@ func (r *remoteTokens) applyDownPolicy(cached *remoteEntry) *remoteEntry {
 	return &remoteEntry{subject: subject{Set: rules.NewSet(nil, allow), accessor: "primary-dc-down"}}
 }
 
-// refreshEntry fetches a token's rules from a server. Concurrent calls for the same token share one request.
-func (r *remoteTokens) refreshEntry(ctx context.Context, token string) (*remoteEntry, error) {
+// refreshEntryCoalesced fetches a token's rules from a server. Concurrent calls for the same token share one request.
+func (r *remoteTokens) refreshEntryCoalesced(ctx context.Context, token string) (*remoteEntry, error) {
 	result := r.inflight.DoChan(token, func() (any, error) {
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), fetchTimeout)
 		defer cancel()
-		return r.fetchEntry(ctx, token)
+		return r.fetchAndCacheEntry(ctx, token)
 	})
 	select {
 	case res := <-result:
@@ -195,7 +195,7 @@ func (r *remoteTokens) refreshEntry(ctx context.Context, token string) (*remoteE
 // fetchTimeout is the time after which a server counts as unreachable.
 const fetchTimeout = 10 * time.Second
 
-func (r *remoteTokens) fetchEntry(ctx context.Context, token string) (*remoteEntry, error) {
+func (r *remoteTokens) fetchAndCacheEntry(ctx context.Context, token string) (*remoteEntry, error) {
 	secret := token
 	if secret == "" {
 		secret = acl.AnonymousSecret // the API would use the agent's token

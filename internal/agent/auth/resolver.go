@@ -81,8 +81,8 @@ type Resolver struct {
 	phase    atomic.Uint32
 	denials  denialLog
 	recovery *subject
-	state    *stateTokens  // nil on a client agent
-	remote   *remoteTokens // nil on a server of the primary datacenter
+	state    *stateStoreTokens // nil on a client agent
+	remote   *remoteTokens     // nil on a server of the primary datacenter
 }
 
 // subject is a token with its compiled rules. It is immutable.
@@ -117,7 +117,7 @@ func NewResolver(cfg Config) (*Resolver, error) {
 	if cfg.DB == nil {
 		r.remote = newRemoteTokens(&r.cfg, "")
 	} else {
-		r.state = &stateTokens{cfg: &r.cfg, db: cfg.DB, reader: cfg.Reader}
+		r.state = &stateStoreTokens{cfg: &r.cfg, db: cfg.DB, reader: cfg.Reader}
 		if cfg.Enabled && cfg.Primary != cfg.Datacenter {
 			r.remote = newRemoteTokens(&r.cfg, cfg.Primary)
 		}
@@ -195,7 +195,7 @@ func (r *Resolver) lookupSubject(ctx context.Context, token string) (*subject, e
 	if r.isRecoveryToken(token) {
 		return r.recovery, nil
 	}
-	switch fromState, err := r.isResolvedFromState(token); {
+	switch fromState, err := r.resolvesFromStateStore(token); {
 	case err != nil:
 		return nil, err
 	case fromState:
@@ -212,9 +212,9 @@ func (r *Resolver) isRecoveryToken(token string) bool {
 	return subtle.ConstantTimeCompare([]byte(token), []byte(r.cfg.Tokens.Get().AgentRecovery)) == 1
 }
 
-// isResolvedFromState reports whether this agent's state is authoritative for a token. In a secondary datacenter it is
+// resolvesFromStateStore reports whether this agent's state is authoritative for a token. In a secondary datacenter it is
 // for local tokens, and for all tokens once they have been replicated.
-func (r *Resolver) isResolvedFromState(token string) (bool, error) {
+func (r *Resolver) resolvesFromStateStore(token string) (bool, error) {
 	if r.state == nil || r.remote == nil {
 		return r.state != nil, nil
 	}
@@ -223,12 +223,12 @@ func (r *Resolver) isResolvedFromState(token string) (bool, error) {
 			return done, err
 		}
 	}
-	return r.state.isLocalToken(token)
+	return r.state.isDatacenterLocalToken(token)
 }
 
 // ResolvesInPrimary reports whether this server resolves a token in the primary datacenter rather than in its own state.
 func (r *Resolver) ResolvesInPrimary(token string) bool {
-	fromState, err := r.isResolvedFromState(token)
+	fromState, err := r.resolvesFromStateStore(token)
 	return r.state != nil && err == nil && !fromState
 }
 
@@ -245,7 +245,7 @@ func (r *Resolver) resolveInPhase(ctx context.Context, token string, phase acl.P
 	if phase == acl.Permissive && failure.Is(err, failure.PermissionDenied) {
 		s = &subject{Set: rules.NewSet(nil, false), accessor: "an unknown token"}
 	} else if err != nil {
-		return nil, delayDenial(ctx, err)
+		return nil, sleepIfDenied(ctx, err)
 	}
 	trace := authz.TraceFromContext(ctx)
 	trace.RecordResolve()
@@ -280,7 +280,7 @@ func (r *Resolver) RequireAny(ctx context.Context, token string, permissions []a
 	}
 	s, err := r.lookupSubject(ctx, token)
 	if err != nil {
-		return delayDenial(ctx, err)
+		return sleepIfDenied(ctx, err)
 	}
 	for _, p := range permissions {
 		if s.AllowAny(p.Resource, p.Access) {
@@ -299,8 +299,8 @@ func (r *Resolver) CanReadAny(ctx context.Context, token string) bool {
 	return err == nil && s.AllowAny("", authz.Read)
 }
 
-// delayDenial returns the error of a lookup, after unknownTokenDelay if the token is unknown.
-func delayDenial(ctx context.Context, err error) error {
+// sleepIfDenied returns the error of a lookup, after unknownTokenDelay if the token is unknown.
+func sleepIfDenied(ctx context.Context, err error) error {
 	if failure.Is(err, failure.PermissionDenied) {
 		backoff.Sleep(ctx, unknownTokenDelay)
 	}
@@ -355,7 +355,7 @@ func (r *Resolver) RulesFor(ctx context.Context, token, datacenter string) (*acl
 	if _, err := r.Resolve(ctx, token); err != nil {
 		return nil, err // unknown or expired; on success, the state is current enough to contain the token
 	}
-	switch fromState, err := r.isResolvedFromState(token); {
+	switch fromState, err := r.resolvesFromStateStore(token); {
 	case err != nil:
 		return nil, err
 	case fromState:
@@ -371,7 +371,7 @@ func (r *Resolver) TokenForRemoteDC(token string) string {
 	if r.state == nil || token == "" {
 		return token
 	}
-	if local, err := r.state.isLocalToken(token); local || err != nil {
+	if local, err := r.state.isDatacenterLocalToken(token); local || err != nil {
 		return ""
 	}
 	return token

@@ -19,8 +19,8 @@ import (
 
 var errTokenNotFound = failure.New(failure.PermissionDenied, failure.TextACLNotFound)
 
-// stateTokens looks up tokens in a server's state. Changes take effect immediately.
-type stateTokens struct {
+// stateStoreTokens looks up tokens in a server's state. Changes take effect immediately.
+type stateStoreTokens struct {
 	cfg    *Config
 	db     *store.DB
 	reader endpoint.Reader
@@ -37,7 +37,7 @@ type stateEntry struct {
 	changed []<-chan struct{}
 }
 
-func (e *stateEntry) isValid(now time.Time) bool {
+func (e *stateEntry) isCurrent(now time.Time) bool {
 	for _, c := range e.changed {
 		select {
 		case <-c:
@@ -48,11 +48,11 @@ func (e *stateEntry) isValid(now time.Time) bool {
 	return !e.isExpired(now)
 }
 
-func (s *stateTokens) lookupSubject(ctx context.Context, token string) (*subject, error) {
+func (s *stateStoreTokens) lookupSubject(ctx context.Context, token string) (*subject, error) {
 	s.mu.RLock()
 	old := s.cached[token]
 	s.mu.RUnlock()
-	if old != nil && old.isValid(time.Now()) {
+	if old != nil && old.isCurrent(time.Now()) {
 		return &old.subject, nil
 	}
 	e, err := s.loadEntry(token)
@@ -93,7 +93,7 @@ func (s *stateTokens) lookupSubject(ctx context.Context, token string) (*subject
 
 // loadEntry returns the valid token with a secret, or nil. Until the leader has created the anonymous token, requests without
 // a token have no rules.
-func (s *stateTokens) loadEntry(token string) (*stateEntry, error) {
+func (s *stateStoreTokens) loadEntry(token string) (*stateEntry, error) {
 	secret := cmp.Or(token, acl.AnonymousSecret)
 	tx, abandoned := s.db.Read()
 	ws := store.WatchSet{}
@@ -129,7 +129,7 @@ func (s *stateTokens) loadEntry(token string) (*stateEntry, error) {
 }
 
 // tokenNotFoundError returns the error for a secret without a valid token.
-func (s *stateTokens) tokenNotFoundError(token string) error {
+func (s *stateStoreTokens) tokenNotFoundError(token string) error {
 	done, err := s.isBootstrapped()
 	switch {
 	case err != nil:
@@ -142,7 +142,7 @@ func (s *stateTokens) tokenNotFoundError(token string) error {
 }
 
 // rulesForToken returns the policies that a token has in a datacenter.
-func (s *stateTokens) rulesForToken(ctx context.Context, token, datacenter string) (*aclapi.Rules, error) {
+func (s *stateStoreTokens) rulesForToken(ctx context.Context, token, datacenter string) (*aclapi.Rules, error) {
 	secret := cmp.Or(token, acl.AnonymousSecret)
 	var found aclapi.Rules
 	_, err := s.reader.Read(ctx, query.Options{Mode: query.Stale}, func(ws store.WatchSet, tx *store.Txn) (query.Result, error) {
@@ -168,21 +168,21 @@ func (s *stateTokens) rulesForToken(ctx context.Context, token, datacenter strin
 
 // isBootstrapped reports whether a management token was created. In a secondary datacenter, this fact is replicated after
 // the tokens.
-func (s *stateTokens) isBootstrapped() (bool, error) {
+func (s *stateStoreTokens) isBootstrapped() (bool, error) {
 	tx, _ := s.db.Read()
 	last, err := acl.LastBootstrapIndex(tx)
 	return last != 0, err
 }
 
-// isLocalToken reports whether a secret belongs to a local token of this datacenter.
-func (s *stateTokens) isLocalToken(token string) (bool, error) {
+// isDatacenterLocalToken reports whether a secret belongs to a local token of this datacenter.
+func (s *stateStoreTokens) isDatacenterLocalToken(token string) (bool, error) {
 	tx, _ := s.db.Read()
 	t, _, err := acl.TokenBySecret(nil, tx, token)
 	return t != nil && t.Local, err
 }
 
 // currentPhase returns the phase in the state, or the strictest one if it cannot be read.
-func (s *stateTokens) currentPhase() acl.Phase {
+func (s *stateStoreTokens) currentPhase() acl.Phase {
 	tx, _ := s.db.Read()
 	p, _, err := acl.CurrentPhase(nil, tx)
 	if err != nil {

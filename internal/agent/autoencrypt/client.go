@@ -68,7 +68,7 @@ func (c *Client) Run(ctx context.Context, ready func()) error {
 		c.TLS.SetAutoEncryptCert(got.pair, got.trusted)
 		leaf := got.pair.Leaf
 		c.Logger.Info("received a certificate from the servers", "identity", leaf.URIs[0].String(), "until", leaf.NotAfter.UTC().Format(time.RFC3339))
-		c.awaitRenewal(ctx, got)
+		c.awaitRenewalDue(ctx, got)
 	}
 	return nil
 }
@@ -80,10 +80,10 @@ type issuedCert struct {
 	signingRootID string // root that signed it
 }
 
-// awaitRenewal waits until the certificate must be renewed: after about two thirds of its validity, if it
+// awaitRenewalDue waits until the certificate must be renewed: after about two thirds of its validity, if it
 // is not valid yet, or shortly after another root has become active.
 // New roots are trusted immediately.
-func (c *Client) awaitRenewal(ctx context.Context, got *issuedCert) {
+func (c *Client) awaitRenewalDue(ctx context.Context, got *issuedCert) {
 	leaf := got.pair.Leaf
 	lifetime := time.Until(leaf.NotAfter)
 	renew := time.NewTimer(lifetime*60/100 + rand.N(max(lifetime/10, 1)))

@@ -38,7 +38,7 @@ var certificateMethod = rpc.Method[httpapi.WireRequest, httpapi.WireResponse]{Na
 // certificate. serve handles the allowed ones.
 func RegisterRPC(serve func(context.Context, *httpapi.WireRequest) *httpapi.WireResponse) rpc.Registration {
 	return rpc.Handle(certificateMethod, func(ctx context.Context, req *httpapi.WireRequest) (*httpapi.WireResponse, error) {
-		if err := checkAllowedRequest(req); err != nil {
+		if err := checkAllowedWithoutCert(req); err != nil {
 			return nil, err
 		}
 		// Nothing else that a caller without a certificate claims is kept, such as Own, which lifts the rate limits.
@@ -54,8 +54,8 @@ func RegisterRPC(serve func(context.Context, *httpapi.WireRequest) *httpapi.Wire
 
 const pathRoots = "/v1/connect/ca/roots"
 
-// checkAllowedRequest fails for all requests but those for the roots and for a client agent's certificate.
-func checkAllowedRequest(req *httpapi.WireRequest) error {
+// checkAllowedWithoutCert fails for all requests but those for the roots and for a client agent's certificate.
+func checkAllowedWithoutCert(req *httpapi.WireRequest) error {
 	switch {
 	case req.Method == http.MethodGet && req.Path == pathRoots && req.RawQuery == "":
 		return nil

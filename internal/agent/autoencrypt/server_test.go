@@ -52,7 +52,7 @@ func TestWithoutACertificate(t *testing.T) {
 		{"a path that is written otherwise", httpapi.WireRequest{Method: "GET", Path: "/v1/connect/ca/../../kv/secret"}, failure.PermissionDenied, false},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			err := checkAllowedRequest(&c.req)
+			err := checkAllowedWithoutCert(&c.req)
 			if (err == nil) != c.ok || err != nil && failure.KindOf(err) != c.want {
 				t.Errorf("got %v of kind %s", err, failure.KindOf(err))
 			}

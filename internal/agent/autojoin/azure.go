@@ -65,15 +65,15 @@ func (a azureProvider) listAddresses(ctx context.Context, e joinspec.Entry) ([]s
 		if page.Next == reqURL {
 			return nil, errPaginationLoop
 		}
-		if !sameHost(page.Next, reqURL) {
+		if !sameSchemeAndHost(page.Next, reqURL) {
 			return nil, errors.New("the next page is on another server, for which the token is not valid")
 		}
 		reqURL = page.Next
 	}
 }
 
-// sameHost reports whether two URLs have the same host. Azure may add the default port.
-func sameHost(a, b string) bool {
+// sameSchemeAndHost reports whether two URLs have the same host. Azure may add the default port.
+func sameSchemeAndHost(a, b string) bool {
 	x, errX := url.Parse(a)
 	y, errY := url.Parse(b)
 	return errX == nil && errY == nil && x.Scheme == y.Scheme && x.Hostname() == y.Hostname()
@@ -114,8 +114,8 @@ func (i azureInterface) privateAddress() string {
 }
 
 // azureSetting returns an argument, falling back to the ARM_ (Terraform, Consul) and AZURE_ environment variables.
-func azureSetting(e joinspec.Entry, argument, variable string) string {
-	return cmp.Or(e.Get(argument), os.Getenv("ARM_"+variable), os.Getenv("AZURE_"+variable))
+func azureSetting(e joinspec.Entry, argument, envSuffix string) string {
+	return cmp.Or(e.Get(argument), os.Getenv("ARM_"+envSuffix), os.Getenv("AZURE_"+envSuffix))
 }
 
 // fetchAccessToken returns an access token for the service principal or, if one of its three settings is missing, for

@@ -47,12 +47,12 @@ func (execProvider) listAddresses(ctx context.Context, e joinspec.Entry) ([]stri
 	case stderr.Written() == 0:
 		return nil, fmt.Errorf("run %s: %w", command[0], err)
 	default:
-		return nil, fmt.Errorf("run %s: %w: %s", command[0], err, truncateStderr(e.RedactSecrets(stderr.Contents())))
+		return nil, fmt.Errorf("run %s: %w: %s", command[0], err, stderrTail(e.RedactSecrets(stderr.Contents())))
 	}
 }
 
-// truncateStderr returns the last maxStderrBytes of text.
-func truncateStderr(text string) string {
+// stderrTail returns the last maxStderrBytes of text.
+func stderrTail(text string) string {
 	if len(text) <= maxStderrBytes {
 		return text
 	}

@@ -63,12 +63,12 @@ func fetchJSON(c *http.Client, req *http.Request, v any) error {
 }
 
 // getJSON sends a GET request with an access token, and decodes the response into v.
-func getJSON(ctx context.Context, address, token string, v any) error {
-	req, err := http.NewRequestWithContext(ctx, http.MethodGet, address, nil)
+func getJSON(ctx context.Context, reqURL, bearerToken string, v any) error {
+	req, err := http.NewRequestWithContext(ctx, http.MethodGet, reqURL, nil)
 	if err != nil {
 		return err
 	}
-	req.Header.Set("Authorization", "Bearer "+token)
+	req.Header.Set("Authorization", "Bearer "+bearerToken)
 	return fetchJSON(newHTTPClient(nil), req, v)
 }
 

@@ -97,7 +97,7 @@ func (f *Finder) queryProvider(ctx context.Context) ([]string, error) {
 		return nil, errors.New("no running machine matches")
 	}
 	for _, a := range found {
-		if host, _, err := netutil.SplitHostPort(a, 1); err != nil || !isHost(host) {
+		if host, _, err := netutil.SplitHostPort(a, 1); err != nil || !isIPOrDottedName(host) {
 			shown := f.entry.RedactSecrets(a)
 			if len(shown) > maxShownBytes {
 				shown = shown[:maxShownBytes] + "…"
@@ -117,8 +117,8 @@ func (f *Finder) redactError(err error) string {
 // reach a DNS server.
 var hostNamePattern = lazyregexp.New(`^([A-Za-z0-9_]([A-Za-z0-9_-]{0,61}[A-Za-z0-9_])?\.)+[A-Za-z]([A-Za-z0-9-]{0,61}[A-Za-z0-9])?\.?$`)
 
-// isHost reports whether word is an IP address or looks like a host name.
-func isHost(word string) bool {
+// isIPOrDottedName reports whether word is an IP address or looks like a host name.
+func isIPOrDottedName(word string) bool {
 	if _, err := netip.ParseAddr(word); err == nil {
 		return true
 	}

@@ -99,15 +99,15 @@ type gceInstance struct {
 // fetchGoogleToken returns an access token for the credentials in a file, or else for the instance's service account.
 // It looks in the same places as google.FindDefaultCredentials, but that function never retries the metadata server
 // after one failure, which can happen during boot.
-func fetchGoogleToken(ctx context.Context, file string) (string, error) {
-	file = cmp.Or(file, os.Getenv("GOOGLE_APPLICATION_CREDENTIALS"))
+func fetchGoogleToken(ctx context.Context, credentialsFile string) (string, error) {
+	credentialsFile = cmp.Or(credentialsFile, os.Getenv("GOOGLE_APPLICATION_CREDENTIALS"))
 	text, err := []byte(nil), error(fs.ErrNotExist)
-	if file != "" {
-		text, err = os.ReadFile(file)
+	if credentialsFile != "" {
+		text, err = os.ReadFile(credentialsFile)
 	} else if defaultPath := gcloudCredentialsPath(); defaultPath != "" {
 		text, err = os.ReadFile(defaultPath)
 	}
-	if file == "" && errors.Is(err, fs.ErrNotExist) {
+	if credentialsFile == "" && errors.Is(err, fs.ErrNotExist) {
 		return fetchInstanceToken(ctx)
 	}
 	if err != nil {

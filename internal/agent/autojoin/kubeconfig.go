@@ -64,9 +64,9 @@ type kubeUser struct {
 // findAPIServer returns the API server from the first of: the given kubeconfig file, the in-cluster configuration, or
 // the first existing file in KUBECONFIG or the home directory. Files are read on every call, because their tokens are
 // rotated.
-func (k k8sProvider) findAPIServer(file string) (*apiServer, error) {
-	if file != "" {
-		return loadKubeconfig(file)
+func (k k8sProvider) findAPIServer(kubeconfigPath string) (*apiServer, error) {
+	if kubeconfigPath != "" {
+		return loadKubeconfig(kubeconfigPath)
 	}
 	inCluster, inClusterErr := k.inClusterAPIServer()
 	if inClusterErr == nil {
@@ -214,9 +214,9 @@ func (c kubeCluster) tlsConfig(u kubeUser, dir string) (*tls.Config, error) {
 }
 
 // readInlineOrFile returns the base64-decoded data, or else the file's content; nil if both are empty.
-func readInlineOrFile(data, file, dir string) ([]byte, error) {
-	if data != "" {
-		return base64.StdEncoding.DecodeString(data)
+func readInlineOrFile(base64Data, file, dir string) ([]byte, error) {
+	if base64Data != "" {
+		return base64.StdEncoding.DecodeString(base64Data)
 	}
 	if file == "" {
 		return nil, nil

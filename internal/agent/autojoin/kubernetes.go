@@ -108,18 +108,18 @@ func (p *pod) joinAddress(hostNetwork bool) string {
 		})
 		switch {
 		case i >= 0 && hostNetwork:
-			return joinHostPort(ip, c.Ports[i].Host)
+			return joinHostPortIfValid(ip, c.Ports[i].Host)
 		case i >= 0:
-			return joinHostPort(ip, c.Ports[i].Container)
+			return joinHostPortIfValid(ip, c.Ports[i].Container)
 		}
 	}
 	if hostNetwork {
 		return ""
 	}
-	return joinHostPort(ip, port) // a port can be open without being listed
+	return joinHostPortIfValid(ip, port) // a port can be open without being listed
 }
 
-func joinHostPort(ip string, port int) string {
+func joinHostPortIfValid(ip string, port int) string {
 	if port <= 0 || port > 65535 {
 		return ""
 	}

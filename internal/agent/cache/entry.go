@@ -109,8 +109,8 @@ func (e *entry) isClosed() bool {
 	return e.closed
 }
 
-// requireLinearizable makes all further reads for the entry linearizable, and interrupts a stale one.
-func (e *entry) requireLinearizable() {
+// switchToLinearizable makes all further reads for the entry linearizable, and interrupts a stale one.
+func (e *entry) switchToLinearizable() {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	if e.linearizable {
@@ -156,8 +156,10 @@ func (e *entry) failingFor() time.Duration {
 	return max(time.Since(time.Unix(0, since)), 1)
 }
 
-// exceedsMaxStale reports whether updates have been failing for longer than limit.
-func (e *entry) exceedsMaxStale(limit time.Duration) bool { return limit > 0 && e.failingFor() > limit }
+// failingLongerThan reports whether updates have been failing for longer than limit.
+func (e *entry) failingLongerThan(limit time.Duration) bool {
+	return limit > 0 && e.failingFor() > limit
+}
 
 // versionAge returns the time since v was known to be current.
 func (e *entry) versionAge(v *version) time.Duration {
@@ -181,7 +183,7 @@ func (s *Store) lookupContent(ctx context.Context, k key, o Options) (*content, 
 		e := s.entries[k]
 		s.mu.RUnlock()
 		if e == nil && o.Wait {
-			e, _ = s.getOrCreateEntry(k, false, k.requiresLeader())
+			e, _ = s.getOrStartEntry(k, false, k.requiresLeader())
 		}
 		if e != nil {
 			if c, ok, err := e.readContent(ctx, o); ok || err != nil {
@@ -213,7 +215,7 @@ func (e *entry) readContent(ctx context.Context, o Options) (c *content, ok bool
 	if e.err != nil {
 		return nil, false, e.err
 	}
-	if e.exceedsMaxStale(o.MaxStale) {
+	if e.failingLongerThan(o.MaxStale) {
 		return nil, false, nil
 	}
 	e.markUsed()
@@ -221,19 +223,19 @@ func (e *entry) readContent(ctx context.Context, o Options) (c *content, ok bool
 }
 
 // fetchUncached sends one request without storing the response.
-func (s *Store) fetchUncached(ctx context.Context, k key, stale bool) (*content, error) {
+func (s *Store) fetchUncached(ctx context.Context, k key, allowStale bool) (*content, error) {
 	ctx, cancel := context.WithTimeout(ctx, s.cfg.LoadTimeout)
 	defer cancel()
-	got, err := s.fetchWithLimit(ctx, k, stale)
+	got, err := s.fetchWithConcurrencyLimit(ctx, k, allowStale)
 	return got.content, err
 }
 
-// fetchWithLimit sends one request; the number of concurrent loads is limited.
-func (s *Store) fetchWithLimit(ctx context.Context, k key, stale bool) (reply, error) {
+// fetchWithConcurrencyLimit sends one request; the number of concurrent loads is limited.
+func (s *Store) fetchWithConcurrencyLimit(ctx context.Context, k key, allowStale bool) (reply, error) {
 	select {
 	case s.loads <- struct{}{}:
 		defer func() { <-s.loads }()
-		return s.fetchReply(ctx, k, 0, stale, nil)
+		return s.fetchReply(ctx, k, 0, allowStale, nil)
 	case <-ctx.Done():
 		return reply{}, failure.Wrap(failure.Timeout, context.Cause(ctx))
 	}
@@ -242,10 +244,10 @@ func (s *Store) fetchWithLimit(ctx context.Context, k key, stale bool) (reply, e
 // maxKeyBytes is the maximum size of the names in a key. MaxBytes counts only responses, and a client chooses the key.
 const maxKeyBytes = 2 << 10
 
-// getOrCreateEntry returns k's entry, and whether it was already loaded. If there is none, it creates it and starts the
+// getOrStartEntry returns k's entry, and whether it was already loaded. If there is none, it creates it and starts the
 // first load. keepIfMissing keeps the entry even if the object does not exist; linearizable makes a new entry
 // linearizable from the first update on. It returns nil if the cache is full.
-func (s *Store) getOrCreateEntry(k key, keepIfMissing, linearizable bool) (e *entry, cached bool) {
+func (s *Store) getOrStartEntry(k key, keepIfMissing, linearizable bool) (e *entry, wasLoaded bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if e := s.entries[k]; e != nil {
@@ -272,7 +274,7 @@ func (s *Store) getOrCreateEntry(k key, keepIfMissing, linearizable bool) (e *en
 func (s *Store) loadAndWatchEntry(ctx context.Context, k key, e *entry) {
 	ctx = client.TrackCluster(ctx)
 	loading, cancel := context.WithTimeout(ctx, s.cfg.LoadTimeout)
-	got, err := s.fetchWithLimit(loading, k, !k.requiresLeader())
+	got, err := s.fetchWithConcurrencyLimit(loading, k, !k.requiresLeader())
 	cancel()
 	e.err = err
 	keep := err == nil && s.storeVersion(e, got, false)
@@ -288,8 +290,8 @@ func (s *Store) loadAndWatchEntry(ctx context.Context, k key, e *entry) {
 }
 
 // storeVersion makes the response the entry's current version. It returns false if the cache has become too large.
-func (s *Store) storeVersion(e *entry, got reply, confirmed bool) bool {
-	v := &version{reply: got, receivedAt: time.Now(), confirmed: confirmed}
+func (s *Store) storeVersion(e *entry, got reply, linearizable bool) bool {
+	v := &version{reply: got, receivedAt: time.Now(), confirmed: linearizable}
 	if old := e.current.Load(); old != nil {
 		v.epoch = old.epoch
 		// A lower index comes from another cluster.
@@ -326,7 +328,7 @@ func (s *Store) watchEntry(ctx context.Context, k key, e *entry) {
 		case err != nil:
 			e.markFailing(time.Now())
 			s.cfg.Logger.Debug("could not update a view", "name", k.name, logging.KeyError, err)
-			if !u.stale && !s.refreshFromAnyServer(ctx, k, e) {
+			if !u.stale && !s.refreshWithStaleRead(ctx, k, e) {
 				return
 			}
 		default:
@@ -345,14 +347,14 @@ type queryUpdate struct {
 }
 
 // fetchNextVersion requests the version of e after index; 0 does not wait for a change.
-func (s *Store) fetchNextVersion(ctx context.Context, k key, e *entry, index uint64) (queryUpdate, error) {
+func (s *Store) fetchNextVersion(ctx context.Context, k key, e *entry, waitIndex uint64) (queryUpdate, error) {
 	for {
 		old := e.current.Load()
 		round, stale, done := e.beginQuery(ctx)
 		if !stale && !old.confirmed {
-			index = 0 // the next request must not block
+			waitIndex = 0 // the next request must not block
 		}
-		got, err := s.fetchReply(round, k, index, stale, old.content)
+		got, err := s.fetchReply(round, k, waitIndex, stale, old.content)
 		if err == nil && stale && got.index < old.index {
 			// The server lags behind, or the state was restored from an older one. Only the leader
 			// knows which.
@@ -367,9 +369,9 @@ func (s *Store) fetchNextVersion(ctx context.Context, k key, e *entry, index uin
 	}
 }
 
-// refreshFromAnyServer does a stale read while there is no leader, for clients that allow stale data. It ignores a
+// refreshWithStaleRead does a stale read while there is no leader, for clients that allow stale data. It ignores a
 // server that lags behind. It returns false if the cache has become too large.
-func (s *Store) refreshFromAnyServer(ctx context.Context, k key, e *entry) bool {
+func (s *Store) refreshWithStaleRead(ctx context.Context, k key, e *entry) bool {
 	old := e.current.Load()
 	got, err := s.fetchReply(ctx, k, 0, true, old.content)
 	return err != nil || got.index < old.index || s.storeVersion(e, got, false)

@@ -52,7 +52,7 @@ var (
 
 // parseRequest returns the cacheRequest for r. It returns false if the cache cannot serve r, or r is invalid.
 func (s *Store) parseRequest(ctx context.Context, r *httpapi.Request) (cacheRequest, bool) {
-	q := cacheRequest{key: key{dc: s.remoteDatacenter(r.Options.Datacenter), token: r.Options.Token}, indexed: true}
+	q := cacheRequest{key: key{dc: s.datacenterUnlessLocal(r.Options.Datacenter), token: r.Options.Token}, indexed: true}
 	whole := r.Path == datacentersPath || r.Path == "/v1/catalog/services" || r.Path == intentionapi.Path+"/match"
 	q.cached, q.indexed = whole, r.Path != datacentersPath
 	for _, t := range serviceRoutes {
@@ -104,12 +104,12 @@ func (s *Store) Get(ctx context.Context, r *httpapi.Request, remote bool) (*http
 		return nil, nil
 	}
 	linearizable := blocks && !o.Cached && o.Mode != query.Stale
-	e, cached := s.getOrCreateEntry(q.key, true, linearizable)
+	e, cached := s.getOrStartEntry(q.key, true, linearizable)
 	if e == nil || o.MustRevalidate && !blocks {
 		return nil, nil
 	}
 	if linearizable {
-		e.requireLinearizable()
+		e.switchToLinearizable()
 	}
 	select {
 	case <-e.loaded:
@@ -161,7 +161,7 @@ func (s *Store) serveBlockingQuery(ctx context.Context, r *httpapi.Request, q ca
 	if !repeated || w.entry != e {
 		w = blockingState{entry: e, deadline: time.Now().Add(s.jitteredWait(o.MaxWait)), minIndex: o.MinIndex}
 		if mode != query.Stale {
-			if ok, err := e.awaitConfirmed(ctx, s.cfg.LoadTimeout); !ok || err != nil {
+			if ok, err := e.awaitLinearizableRead(ctx, s.cfg.LoadTimeout); !ok || err != nil {
 				return nil, err
 			}
 		}
@@ -181,10 +181,10 @@ func (s *Store) serveBlockingQuery(ctx context.Context, r *httpapi.Request, q ca
 	return q.buildResponse(e, v, header, mode)
 }
 
-// awaitConfirmed waits until a linearizable read has confirmed the entry. It returns false if this takes longer than
+// awaitLinearizableRead waits until a linearizable read has confirmed the entry. It returns false if this takes longer than
 // limit or fails.
-func (e *entry) awaitConfirmed(ctx context.Context, limit time.Duration) (bool, error) {
-	timer := time.NewTimer(limit)
+func (e *entry) awaitLinearizableRead(ctx context.Context, timeout time.Duration) (bool, error) {
+	timer := time.NewTimer(timeout)
 	defer timer.Stop()
 	for {
 		v := e.current.Load()

@@ -542,9 +542,9 @@ func TestFirstReaderGetsMiss(t *testing.T) {
 	runWithAgentPair(t, nil, func(t *testing.T, p *agentPair) {
 		p.registerAll(webOne)
 		k := key{kind: kindService, name: "web"}
-		_, cached := p.store.getOrCreateEntry(k, true, false)
+		_, cached := p.store.getOrStartEntry(k, true, false)
 		synctest.Wait()
-		_, then := p.store.getOrCreateEntry(k, true, false)
+		_, then := p.store.getOrStartEntry(k, true, false)
 		if cached || !then {
 			t.Errorf("in memory at first: %t, then: %t", cached, then)
 		}
@@ -556,7 +556,7 @@ func TestFirstReaderGetsMiss(t *testing.T) {
 func TestConfirmedEntryIsReadOnce(t *testing.T) {
 	runWithAgentPair(t, nil, func(t *testing.T, p *agentPair) {
 		p.registerAll(webOne)
-		p.store.getOrCreateEntry(key{kind: kindService, name: "web"}, true, true)
+		p.store.getOrStartEntry(key{kind: kindService, name: "web"}, true, true)
 		if d := cmp.Diff(p.takeUpstreamRequests(), []string{onWeb + "?stale=", onWeb + "?", onWeb + "?index=11&wait=2m0s"}); d != "" {
 			t.Errorf("asked, got - want +:\n%s", d)
 		}

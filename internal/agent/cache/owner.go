@@ -41,8 +41,8 @@ type ownerState struct {
 
 func newOwnerIndex() ownerIndex { return ownerIndex{building: make(chan struct{}, 1)} }
 
-// findOwner returns false if the index is too old to use.
-func (x *ownerIndex) findOwner(ip netip.Addr) (Owner, bool) {
+// lookupIfFresh returns the owner of ip, which may be the zero Owner. It returns false if the index is too old to use.
+func (x *ownerIndex) lookupIfFresh(ip netip.Addr) (Owner, bool) {
 	st := x.current.Load()
 	if st == nil {
 		return Owner{}, false
@@ -57,7 +57,7 @@ func (x *ownerIndex) findOwner(ip netip.Addr) (Owner, bool) {
 // some seconds old.
 func (s *Store) Owner(ctx context.Context, ip netip.Addr, o Options) (Owner, error) {
 	ip = ip.Unmap()
-	if owner, ok := s.owners.findOwner(ip); ok {
+	if owner, ok := s.owners.lookupIfFresh(ip); ok {
 		return owner, nil
 	}
 	if !o.Wait {
@@ -71,7 +71,7 @@ func (s *Store) Owner(ctx context.Context, ip netip.Addr, o Options) (Owner, err
 	case <-ctx.Done():
 		return Owner{}, failure.Wrap(failure.Timeout, context.Cause(ctx))
 	}
-	if owner, ok := s.owners.findOwner(ip); ok { // another caller has read it in the meantime
+	if owner, ok := s.owners.lookupIfFresh(ip); ok { // another caller has read it in the meantime
 		return owner, nil
 	}
 	byIP := map[netip.Addr]Owner{}

@@ -47,7 +47,7 @@ func (s *Store) Query(ctx context.Context, dc, name string, from netip.Addr, o O
 	if !o.Wait {
 		return nil, ErrNotCached
 	}
-	k := key{dc: s.remoteDatacenter(dc), name: name, token: s.cfg.Token()}
+	k := key{dc: s.datacenterUnlessLocal(dc), name: name, token: s.cfg.Token()}
 	var (
 		found *QueryResult
 		err   error
@@ -57,10 +57,10 @@ func (s *Store) Query(ctx context.Context, dc, name string, from netip.Addr, o O
 	last, running := s.results[k], s.running
 	if last == nil || running == nil || o.Fresh || o.MaxStale > 0 && time.Since(last.receivedAt) > o.MaxStale {
 		s.mu.Unlock()
-		return s.executeAndCacheQuery(ctx, k, from, o)
+		return s.executeAndCachePreparedQuery(ctx, k, from, o)
 	}
 	last.lastUsed = time.Now()
-	if last.isOverdue() {
+	if last.hasOverdueExecution() {
 		s.mu.Unlock()
 		return last.result, nil
 	}
@@ -68,7 +68,7 @@ func (s *Store) Query(ctx context.Context, dc, name string, from netip.Addr, o O
 		defer close(done)
 		ctx, cancel := context.WithTimeout(running, s.cfg.LoadTimeout)
 		defer cancel()
-		found, err = s.executeAndCacheQuery(ctx, k, from, o)
+		found, err = s.executeAndCachePreparedQuery(ctx, k, from, o)
 	})
 	s.mu.Unlock()
 	if !backoff.SleepUntilSignal(ctx, done, queryFallbackTimeout) {
@@ -83,7 +83,7 @@ func (s *Store) Query(ctx context.Context, dc, name string, from netip.Addr, o O
 	return found, err
 }
 
-func (r *lastResult) isOverdue() bool {
+func (r *lastResult) hasOverdueExecution() bool {
 	select {
 	case <-r.overdue:
 		return false
@@ -102,10 +102,10 @@ func isOutage(err error) bool {
 	}
 }
 
-// executeAndCacheQuery executes a query and updates its last result. The results have their own limits, equal to those
+// executeAndCachePreparedQuery executes a query and updates its last result. The results have their own limits, equal to those
 // of the entries.
-func (s *Store) executeAndCacheQuery(ctx context.Context, k key, from netip.Addr, o Options) (*QueryResult, error) {
-	found, size, err := s.executeQuery(ctx, k, from, o)
+func (s *Store) executeAndCachePreparedQuery(ctx context.Context, k key, from netip.Addr, o Options) (*QueryResult, error) {
+	found, size, err := s.executePreparedQuery(ctx, k, from, o)
 	if isOutage(err) {
 		return nil, err
 	}
@@ -133,8 +133,8 @@ func (s *Store) removeResultLocked(k key) {
 	}
 }
 
-// executeQuery sends the request for a query, and also returns the size of its instances in the response.
-func (s *Store) executeQuery(ctx context.Context, k key, from netip.Addr, o Options) (*QueryResult, int, error) {
+// executePreparedQuery sends the request for a query, and also returns the size of its instances in the response.
+func (s *Store) executePreparedQuery(ctx context.Context, k key, from netip.Addr, o Options) (*QueryResult, int, error) {
 	var resp struct {
 		Service, Datacenter string
 		PeerName            string

@@ -154,25 +154,25 @@ const PeerSuffix = ".peer"
 // Service returns the instances of a service in dc, or nil if there are none. An empty dc is the local datacenter; an
 // unknown one fails with NoPath.
 func (s *Store) Service(ctx context.Context, dc, name string, o Options) (*Service, error) {
-	c, err := s.lookupContent(ctx, key{kind: kindService, dc: s.remoteDatacenter(dc), name: name, token: s.cfg.Token()}, o)
+	c, err := s.lookupContent(ctx, key{kind: kindService, dc: s.datacenterUnlessLocal(dc), name: name, token: s.cfg.Token()}, o)
 	return c.dnsService(), err
 }
 
 // Connect returns the endpoints through which the mesh reaches a service, or nil if there are none.
 func (s *Store) Connect(ctx context.Context, dc, name string, o Options) (*Service, error) {
-	c, err := s.lookupContent(ctx, key{kind: kindConnect, dc: s.remoteDatacenter(dc), name: name, token: s.cfg.Token()}, o)
+	c, err := s.lookupContent(ctx, key{kind: kindConnect, dc: s.datacenterUnlessLocal(dc), name: name, token: s.cfg.Token()}, o)
 	return c.dnsService(), err
 }
 
 // Ingress returns the ingress gateways that lead to a service, or nil if there are none.
 func (s *Store) Ingress(ctx context.Context, dc, name string, o Options) (*Service, error) {
-	c, err := s.lookupContent(ctx, key{kind: kindIngress, dc: s.remoteDatacenter(dc), name: name, token: s.cfg.Token()}, o)
+	c, err := s.lookupContent(ctx, key{kind: kindIngress, dc: s.datacenterUnlessLocal(dc), name: name, token: s.cfg.Token()}, o)
 	return c.dnsService(), err
 }
 
 // Virtual returns the virtual address of a service. It is not valid if the service has none.
 func (s *Store) Virtual(ctx context.Context, dc, name string, o Options) (netip.Addr, error) {
-	c, err := s.lookupContent(ctx, key{kind: kindVirtualIP, dc: s.remoteDatacenter(dc), name: name, token: s.cfg.Token()}, o)
+	c, err := s.lookupContent(ctx, key{kind: kindVirtualIP, dc: s.datacenterUnlessLocal(dc), name: name, token: s.cfg.Token()}, o)
 	if c == nil {
 		return netip.Addr{}, err
 	}
@@ -181,7 +181,7 @@ func (s *Store) Virtual(ctx context.Context, dc, name string, o Options) (netip.
 
 // Node returns the node with the name, ignoring case, or nil if there is none.
 func (s *Store) Node(ctx context.Context, dc, name string, o Options) (*Node, error) {
-	c, err := s.lookupContent(ctx, key{kind: kindNode, dc: s.remoteDatacenter(dc), name: name, token: s.cfg.Token()}, o)
+	c, err := s.lookupContent(ctx, key{kind: kindNode, dc: s.datacenterUnlessLocal(dc), name: name, token: s.cfg.Token()}, o)
 	if c == nil {
 		return nil, err
 	}
@@ -201,8 +201,8 @@ func (s *Store) Intentions(ctx context.Context, token, service string) (*intenti
 	return c.intentions, nil
 }
 
-// remoteDatacenter returns dc, or "" for the local datacenter.
-func (s *Store) remoteDatacenter(dc string) string {
+// datacenterUnlessLocal returns dc, or "" for the local datacenter.
+func (s *Store) datacenterUnlessLocal(dc string) string {
 	if strings.EqualFold(dc, s.cfg.Datacenter) {
 		return ""
 	}
@@ -271,9 +271,9 @@ type reply struct {
 
 // fetchReply sends one request for k. An index other than 0 blocks until it has passed. If the content
 // has not changed, the result contains old.
-func (s *Store) fetchReply(ctx context.Context, k key, index uint64, stale bool, old *content) (reply, error) {
+func (s *Store) fetchReply(ctx context.Context, k key, waitIndex uint64, allowStale bool, old *content) (reply, error) {
 	path, o := k.pathAndOptions()
-	o.Stale, o.Index, o.Wait = stale, index, s.cfg.Wait
+	o.Stale, o.Index, o.Wait = allowStale, waitIndex, s.cfg.Wait
 	resp, err := s.cfg.API.Get(ctx, path, o, nil)
 	if err != nil {
 		if failure.Is(err, failure.NotFound) && k.kind != kindRaw {
@@ -334,10 +334,10 @@ func decodeContent(k key, body []byte, old *content) (*content, error) {
 const noNode = `{"Node":null,"Services":null}`
 
 // jitteredWait returns how long a blocking query that requested d waits, as on a server.
-func (s *Store) jitteredWait(d time.Duration) time.Duration {
-	if d <= 0 {
-		d = s.cfg.DefaultWait
+func (s *Store) jitteredWait(requested time.Duration) time.Duration {
+	if requested <= 0 {
+		requested = s.cfg.DefaultWait
 	}
-	d = min(d, s.cfg.MaxWait)
-	return d + rand.N(d/16+1)
+	requested = min(requested, s.cfg.MaxWait)
+	return requested + rand.N(requested/16+1)
 }

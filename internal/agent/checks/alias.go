@@ -36,9 +36,9 @@ func AliasStatus(checks []AliasedCheck) (status, output string) {
 // aliasWait is the wait time of blocking queries to the catalog.
 const aliasWait = time.Minute
 
-// aliasProbe returns the probe for an alias of another node. Each run blocks until the node's checks change or, while
+// newRemoteAliasProbe returns the probe for an alias of another node. Each run blocks until the node's checks change or, while
 // the node or service is not in the catalog, until the node changes.
-func (r *Runner) aliasProbe(d *Definition) probe {
+func (r *Runner) newRemoteAliasProbe(d *Definition) probe {
 	absent, index := false, uint64(0)
 	return func(ctx context.Context) (string, string) {
 		if r.cfg.API == nil {
@@ -101,8 +101,8 @@ func ServiceNotFoundOutput(service, node string) string {
 
 // queryAliasNode runs a blocking query for the aliased node. It waits for a change after index, and returns the index
 // for the next query.
-func (r *Runner) queryAliasNode(ctx context.Context, d *Definition, path string, index uint64, result any) (uint64, error) {
-	o := client.Options{Token: d.Token, Stale: true, Index: index, Wait: aliasWait}
+func (r *Runner) queryAliasNode(ctx context.Context, d *Definition, path string, waitIndex uint64, result any) (uint64, error) {
+	o := client.Options{Token: d.Token, Stale: true, Index: waitIndex, Wait: aliasWait}
 	meta, err := r.cfg.API.Get(ctx, path+url.PathEscape(d.AliasNode), o, result)
 	return meta.Index, err
 }

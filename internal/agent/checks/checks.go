@@ -104,7 +104,7 @@ func New(cfg Config) *Runner {
 		cfg: cfg, dialer: newDialer(cfg.AllowedNetworks), epoch: time.Now(), checks: map[string]*scheduledCheck{},
 		wake: make(chan struct{}, 1), work: make(chan *scheduledCheck, maxIdleWorkers),
 	}
-	r.sharedTransport = r.newTransport(nil)
+	r.sharedTransport = r.newRestrictedTransport(nil)
 	r.discardOutput.Store(cfg.DiscardOutput)
 	return r
 }
@@ -228,7 +228,7 @@ func (r *Runner) startDueChecks(ctx context.Context, running *sync.WaitGroup) ti
 		s.notifier.Update(s.id, api.Critical, r.outputUnlessDiscarded(ttlExpiredOutput(s.output)))
 	}
 	for _, s := range inline {
-		r.runInline(ctx, running, s)
+		r.runInlineOrDispatch(ctx, running, s)
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -238,8 +238,8 @@ func (r *Runner) startDueChecks(ctx context.Context, running *sync.WaitGroup) ti
 	return idleSleep
 }
 
-// runInline runs a check on the scheduler goroutine, and dispatches it to a worker if it would block.
-func (r *Runner) runInline(ctx context.Context, running *sync.WaitGroup, s *scheduledCheck) {
+// runInlineOrDispatch runs a check on the scheduler goroutine, and dispatches it to a worker if it would block.
+func (r *Runner) runInlineOrDispatch(ctx context.Context, running *sync.WaitGroup, s *scheduledCheck) {
 	status, output, next := s.inlineProbe()
 	r.mu.Lock()
 	if next != nil {
@@ -250,7 +250,7 @@ func (r *Runner) runInline(ctx context.Context, running *sync.WaitGroup, s *sche
 		r.mu.Unlock()
 		return
 	}
-	publish := r.finishRun(ctx, s, status)
+	publish := r.rescheduleAndApplyThresholds(ctx, s, status)
 	r.mu.Unlock()
 	r.publishResult(s, publish, output)
 }
@@ -268,11 +268,11 @@ func (r *Runner) dispatchToWorker(ctx context.Context, running *sync.WaitGroup, 
 	}
 }
 
-func ttlExpiredOutput(last string) string {
-	if last == "" {
+func ttlExpiredOutput(lastOutput string) string {
+	if lastOutput == "" {
 		return "TTL expired"
 	}
-	return "TTL expired (last output before timeout follows): " + last
+	return "TTL expired (last output before timeout follows): " + lastOutput
 }
 
 // runWorker runs s, and then further checks for as long as the worker is reused.
@@ -304,14 +304,14 @@ func (r *Runner) runCheck(ctx context.Context, s *scheduledCheck) {
 	if r.running--; r.running == maxRunning-1 {
 		r.wakeScheduler()
 	}
-	publish := r.finishRun(ctx, s, status)
+	publish := r.rescheduleAndApplyThresholds(ctx, s, status)
 	r.mu.Unlock()
 	r.publishResult(s, publish, output)
 }
 
-// finishRun processes the result of a run and schedules the next one. It returns the status to publish, or "" for none.
+// rescheduleAndApplyThresholds processes the result of a run and schedules the next one. It returns the status to publish, or "" for none.
 // The caller holds r.mu.
-func (r *Runner) finishRun(ctx context.Context, s *scheduledCheck, status string) string {
+func (r *Runner) rescheduleAndApplyThresholds(ctx context.Context, s *scheduledCheck, status string) string {
 	if r.checks[s.id] != s || ctx.Err() != nil {
 		return ""
 	}

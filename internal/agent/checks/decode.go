@@ -55,18 +55,18 @@ func normalizeJSONKeys(data []byte, fields map[string]string) ([]byte, error) {
 
 func foldFieldName(name string) string { return strings.ToLower(strings.ReplaceAll(name, "_", "")) }
 
-// fieldNameCache caches the results of fieldNames by type.
+// fieldNameCache caches the results of fieldNamesByFoldedName by type.
 var fieldNameCache sync.Map
 
 func cachedFieldNames(t reflect.Type) map[string]string {
 	names, ok := fieldNameCache.Load(t)
 	if !ok {
-		names, _ = fieldNameCache.LoadOrStore(t, fieldNames(t))
+		names, _ = fieldNameCache.LoadOrStore(t, fieldNamesByFoldedName(t))
 	}
 	return names.(map[string]string)
 }
 
-func fieldNames(t reflect.Type) map[string]string {
+func fieldNamesByFoldedName(t reflect.Type) map[string]string {
 	names := map[string]string{}
 	for _, f := range reflect.VisibleFields(t) {
 		if f.IsExported() {

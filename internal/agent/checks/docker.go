@@ -117,8 +117,8 @@ func demuxDockerStream(out io.Writer, stream io.Reader) error {
 	}
 }
 
-func dockerProbe(d *Definition, host string, limit int) probe {
-	client := newDockerClient(host)
+func newDockerProbe(d *Definition, dockerHost string, maxOutputBytes int) probe {
+	client := newDockerClient(dockerHost)
 	args := d.ScriptArgs
 	if len(args) == 1 {
 		shell := d.Shell
@@ -128,7 +128,7 @@ func dockerProbe(d *Definition, host string, limit int) probe {
 		args = []string{shell, "-c", args[0]}
 	}
 	return func(ctx context.Context) (string, string) {
-		tail := subprocess.NewTailBuffer(limit)
+		tail := subprocess.NewTailBuffer(maxOutputBytes)
 		code, err := client.execInContainer(ctx, d.DockerContainerID, args, tail)
 		if err != nil {
 			return api.Critical, err.Error()

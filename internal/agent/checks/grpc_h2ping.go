@@ -20,9 +20,9 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/netutil"
 )
 
-// grpcProbe queries host:port/service with the gRPC health protocol, version 1.
-func (r *Runner) grpcProbe(d *Definition) probe {
-	return probeViaProxy(d.ProxyGRPC, d.GRPC, func(ctx context.Context, to string) (status, output string, refused bool) {
+// newGRPCProbe queries host:port/service with the gRPC health protocol, version 1.
+func (r *Runner) newGRPCProbe(d *Definition) probe {
+	return newProxyFirstProbe(d.ProxyGRPC, d.GRPC, func(ctx context.Context, to string) (status, output string, refused bool) {
 		address, service, _ := strings.Cut(to, "/")
 		transport := insecure.NewCredentials()
 		if d.GRPCUseTLS {
@@ -64,7 +64,7 @@ const (
 	h2MaxFramesRead = 100
 )
 
-func (r *Runner) h2Probe(d *Definition) probe {
+func (r *Runner) newH2PingProbe(d *Definition) probe {
 	useTLS := d.H2PingUseTLS == nil || *d.H2PingUseTLS
 	return func(ctx context.Context) (string, string) {
 		conn, err := r.dialTarget(ctx, "tcp", d.H2PING, useTLS, d, "h2")

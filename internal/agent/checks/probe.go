@@ -56,24 +56,24 @@ func (r *Runner) newInlineProbe(d *Definition, p probe) inlineProbe {
 func (r *Runner) newProbe(d *Definition) probe {
 	switch d.Kind() {
 	case HTTP:
-		return r.httpProbe(d)
+		return r.newHTTPProbe(d)
 	case TCP:
-		return r.tcpProbe(d)
+		return r.newTCPProbe(d)
 	case UDP:
-		return r.udpProbe(d)
+		return r.newUDPProbe(d)
 	case GRPC:
-		return r.grpcProbe(d)
+		return r.newGRPCProbe(d)
 	case H2Ping:
-		return r.h2Probe(d)
+		return r.newH2PingProbe(d)
 	case Script:
-		return scriptProbe(d, r.outputLimit(d))
+		return newScriptProbe(d, r.outputLimit(d))
 	case Docker:
-		return dockerProbe(d, r.cfg.DockerHost, r.outputLimit(d))
+		return newDockerProbe(d, r.cfg.DockerHost, r.outputLimit(d))
 	case OSService:
-		return osServiceProbe(d)
+		return newOSServiceProbe(d)
 	case Alias:
 		if d.AliasNode != "" {
-			return r.aliasProbe(d)
+			return r.newRemoteAliasProbe(d)
 		}
 	case TTL:
 	}
@@ -83,7 +83,7 @@ func (r *Runner) newProbe(d *Definition) probe {
 // transportBytes is the buffer size of a connection for one request.
 const transportBytes = 1 << 10
 
-// newTransport returns a transport that does not reuse connections, because a check must also test
+// newRestrictedTransport returns a transport that does not reuse connections, because a check must also test
 // whether a new one can be opened.
 func newTransport(conf *tls.Config) *http.Transport {
 	return &http.Transport{
@@ -92,9 +92,9 @@ func newTransport(conf *tls.Config) *http.Transport {
 	}
 }
 
-// newTransport returns a transport that is restricted to AllowedNetworks. It does not use a proxy, which could reach
+// newRestrictedTransport returns a transport that is restricted to AllowedNetworks. It does not use a proxy, which could reach
 // other networks.
-func (r *Runner) newTransport(conf *tls.Config) *http.Transport {
+func (r *Runner) newRestrictedTransport(conf *tls.Config) *http.Transport {
 	t := newTransport(conf)
 	if len(r.cfg.AllowedNetworks) > 0 {
 		t.Proxy, t.DialContext = nil, r.dialer.DialContext
@@ -117,7 +117,7 @@ func (r *Runner) tlsConfig(d *Definition) *tls.Config {
 func (r *Runner) httpClientFactory(d *Definition) func() *http.Client {
 	client := &http.Client{Transport: r.sharedTransport, CheckRedirect: checkSameHostRedirect}
 	if d.TLSServerName != "" || d.TLSSkipVerify {
-		client.Transport = r.newTransport(r.tlsConfig(d))
+		client.Transport = r.newRestrictedTransport(r.tlsConfig(d))
 	}
 	if d.DisableRedirects {
 		client.CheckRedirect = func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }
@@ -128,7 +128,7 @@ func (r *Runner) httpClientFactory(d *Definition) func() *http.Client {
 		return func() *http.Client { return client }
 	}
 	return func() *http.Client {
-		return &http.Client{Transport: r.newTransport(r.tlsConfig(d)), CheckRedirect: client.CheckRedirect}
+		return &http.Client{Transport: r.newRestrictedTransport(r.tlsConfig(d)), CheckRedirect: client.CheckRedirect}
 	}
 }
 
@@ -158,18 +158,18 @@ func portOrDefault(u *url.URL) string {
 // maxBody limits how much of a response body is read, because the output contains its tail.
 const maxBody = 1 << 20
 
-func (r *Runner) httpProbe(d *Definition) probe {
+func (r *Runner) newHTTPProbe(d *Definition) probe {
 	client := r.httpClientFactory(d)
 	method, limit := d.Method, r.outputLimit(d)
 	if method == "" {
 		method = http.MethodGet
 	}
-	return probeViaProxy(d.ProxyHTTP, d.HTTP, func(ctx context.Context, to string) (status, output string, refused bool) {
+	return newProxyFirstProbe(d.ProxyHTTP, d.HTTP, func(ctx context.Context, to string) (status, output string, refused bool) {
 		req, err := http.NewRequestWithContext(ctx, method, to, strings.NewReader(d.Body))
 		if err != nil {
 			return api.Critical, err.Error(), false
 		}
-		setHeader(req, d.Header)
+		setHeadersWithDefaults(req, d.Header)
 		resp, err := client().Do(req)
 		if err != nil {
 			return api.Critical, d.errorOutput(ctx, err), netutil.IsConnRefused(err)
@@ -192,10 +192,10 @@ func (r *Runner) httpProbe(d *Definition) probe {
 	})
 }
 
-// probeViaProxy returns a probe that connects to the service's proxy, unless proxy is "". While the proxy refuses
+// newProxyFirstProbe returns a probe that connects to the service's proxy, unless proxy is "". While the proxy refuses
 // connections, because it is not running or has no such port yet, the probe falls back to direct, the service's own
 // address.
-func probeViaProxy(proxy, direct string, try func(ctx context.Context, to string) (status, output string, refused bool)) probe {
+func newProxyFirstProbe(proxy, direct string, try func(ctx context.Context, to string) (status, output string, refused bool)) probe {
 	return func(ctx context.Context) (string, string) {
 		if proxy != "" {
 			if status, output, refused := try(ctx, proxy); !refused {
@@ -213,7 +213,7 @@ var bufferPool = sync.Pool{New: func() any { return new([bufferBytes]byte) }}
 
 const bufferBytes = 4 << 10
 
-func setHeader(req *http.Request, header map[string][]string) {
+func setHeadersWithDefaults(req *http.Request, header map[string][]string) {
 	for name, values := range header {
 		for _, v := range values {
 			req.Header.Add(name, v)
@@ -230,7 +230,7 @@ func setHeader(req *http.Request, header map[string][]string) {
 	}
 }
 
-func (r *Runner) tcpProbe(d *Definition) probe {
+func (r *Runner) newTCPProbe(d *Definition) probe {
 	success := tcpSuccessOutput(d)
 	return func(ctx context.Context) (string, string) {
 		conn, err := r.dialTarget(ctx, "tcp", d.TCP, d.TCPUseTLS, d)
@@ -243,11 +243,11 @@ func (r *Runner) tcpProbe(d *Definition) probe {
 
 func tcpSuccessOutput(d *Definition) string { return fmt.Sprintf("TCP connect %s: Success", d.TCP) }
 
-func tcpResult(ctx context.Context, d *Definition, success string, err error) (status, output string) {
+func tcpResult(ctx context.Context, d *Definition, successOutput string, err error) (status, output string) {
 	if err != nil {
 		return api.Critical, d.errorOutput(ctx, err)
 	}
-	return api.Passing, success
+	return api.Passing, successOutput
 }
 
 // errorOutput returns the output of a run that failed with err. After a timeout it adds how long the run waited, which
@@ -281,12 +281,12 @@ func newDialer(allowed []netip.Prefix) *net.Dialer {
 }
 
 // dialTarget opens a connection, with TLS if useTLS is set.
-func (r *Runner) dialTarget(ctx context.Context, network, address string, useTLS bool, d *Definition, protocols ...string) (net.Conn, error) {
+func (r *Runner) dialTarget(ctx context.Context, network, address string, useTLS bool, d *Definition, alpnProtocols ...string) (net.Conn, error) {
 	if !useTLS {
 		return r.dialer.DialContext(ctx, network, address)
 	}
 	conf := r.tlsConfig(d)
-	conf.NextProtos = protocols
+	conf.NextProtos = alpnProtocols
 	secure := tls.Dialer{NetDialer: r.dialer, Config: conf}
 	return secure.DialContext(ctx, network, address)
 }
@@ -295,7 +295,7 @@ func (r *Runner) dialTarget(ctx context.Context, network, address string, useTLS
 // failure, and that arrives immediately.
 const udpReadTimeout = time.Second
 
-func (r *Runner) udpProbe(d *Definition) probe {
+func (r *Runner) newUDPProbe(d *Definition) probe {
 	return func(ctx context.Context) (string, string) {
 		conn, err := r.dialTarget(ctx, "udp", d.UDP, false, d)
 		if err != nil {

@@ -14,14 +14,14 @@ import (
 // scriptWaitDelay is how long child processes may keep a script's output open after it has exited.
 const scriptWaitDelay = 2 * time.Second
 
-// scriptProbe runs a command in its own process group. At the timeout it kills the whole group. It also kills child
+// newScriptProbe runs a command in its own process group. At the timeout it kills the whole group. It also kills child
 // processes that keep the output open after the command has exited, because otherwise every run would leak one.
-func scriptProbe(d *Definition, limit int) probe {
+func newScriptProbe(d *Definition, maxOutputBytes int) probe {
 	return func(ctx context.Context) (string, string) {
 		cmd := exec.CommandContext(ctx, d.ScriptArgs[0], d.ScriptArgs[1:]...)
 		subprocess.SetProcessGroup(cmd)
 		cmd.WaitDelay = scriptWaitDelay
-		tail := subprocess.NewTailBuffer(limit)
+		tail := subprocess.NewTailBuffer(maxOutputBytes)
 		cmd.Stdout, cmd.Stderr = tail, tail
 		err := cmd.Run()
 		if errors.Is(err, exec.ErrWaitDelay) {
@@ -57,7 +57,7 @@ func statusForExitCode(code int) string {
 	}
 }
 
-// osServiceProbe queries the operating system's service manager.
-func osServiceProbe(d *Definition) probe {
+// newOSServiceProbe queries the operating system's service manager.
+func newOSServiceProbe(d *Definition) probe {
 	return func(ctx context.Context) (string, string) { return queryOSService(ctx, d.OSService) }
 }

@@ -32,8 +32,8 @@ func newThreshold(now time.Time) *threshold {
 	return &threshold{settled: now.Add(settlingTime), last: now}
 }
 
-// currentDistance returns the distance that a node must have moved for an update.
-func (t *threshold) currentDistance(now time.Time) time.Duration {
+// decayAndGetMinShift returns the distance that a node must have moved for an update.
+func (t *threshold) decayAndGetMinShift(now time.Time) time.Duration {
 	for t.doublings > 0 && now.Sub(t.last) >= decayInterval {
 		t.doublings--
 		t.last = t.last.Add(decayInterval)
@@ -43,7 +43,7 @@ func (t *threshold) currentDistance(now time.Time) time.Duration {
 
 // isExceeded reports whether the new coordinate must be sent, given the stored one.
 func (t *threshold) isExceeded(now time.Time, stored, current *coordinate.Coordinate) bool {
-	return current.Error < unmeasuredError && coordinate.Drift(stored, current) >= t.currentDistance(now)
+	return current.Error < unmeasuredError && coordinate.Drift(stored, current) >= t.decayAndGetMinShift(now)
 }
 
 // recordUpdate records that an update was sent.

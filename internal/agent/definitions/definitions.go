@@ -55,7 +55,7 @@ func Read(c *config.Config) (Definitions, error) {
 	if len(r.problems) > 0 {
 		return Definitions{}, r.problems
 	}
-	r.findOrphanChecks(standalone)
+	r.recordOrphanChecks(standalone)
 	return r.definitions, nil
 }
 
@@ -243,7 +243,7 @@ func (r *parser) validateAndAddCheck(c locatedCheck) {
 	r.definitions.Checks = append(r.definitions.Checks, c.Definition)
 }
 
-func (r *parser) findOrphanChecks(standalone []locatedCheck) {
+func (r *parser) recordOrphanChecks(standalone []locatedCheck) {
 	for _, c := range standalone {
 		known := slices.ContainsFunc(r.definitions.Services, func(s *local.ServiceDefinition) bool { return s.ID == c.ServiceID })
 		if c.ServiceID != "" && !known {

@@ -17,7 +17,7 @@ func Entries(c *config.Config) ([]entry.Entry, error) {
 	var entries []entry.Entry
 	var problems config.Problems
 	for _, from := range c.ConfigEntries.Bootstrap {
-		e, err := parseConfigEntry([]byte(from.JSON))
+		e, err := parseAndValidateConfigEntry([]byte(from.JSON))
 		if err == nil {
 			entries = append(entries, e)
 			continue
@@ -39,7 +39,7 @@ func Entries(c *config.Config) ([]entry.Entry, error) {
 	return entries, nil
 }
 
-func parseConfigEntry(text []byte) (entry.Entry, error) {
+func parseAndValidateConfigEntry(text []byte) (entry.Entry, error) {
 	var value any
 	if err := json.Unmarshal(text, &value); err != nil {
 		return nil, err

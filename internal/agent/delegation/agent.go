@@ -63,7 +63,7 @@ func (a *Agent) Exchange(ctx context.Context, token string, req Request) (string
 // return the permissions that the issuer grants, or the reason why there are none. For a stream, that context is
 // canceled when the permissions are revoked.
 func (a *Agent) Serve(ctx context.Context, token, method, uri string, handle func(context.Context)) {
-	a.serveWithSecret(ctx, token, Request{a.Node, method, uri}, func(ctx context.Context, _ string) { handle(ctx) })
+	a.redeemAndServe(ctx, token, Request{a.Node, method, uri}, func(ctx context.Context, _ string) { handle(ctx) })
 }
 
 // Handler returns a handler that accepts credentials in the header X-Consul-Token, and then calls next.
@@ -75,7 +75,7 @@ func (a *Agent) Handler(next http.Handler) http.Handler {
 			return
 		}
 		req := Request{a.Node, r.Method, r.URL.RequestURI()}
-		a.serveWithSecret(r.Context(), tokens[0], req, func(ctx context.Context, secret string) {
+		a.redeemAndServe(r.Context(), tokens[0], req, func(ctx context.Context, secret string) {
 			r := r.WithContext(ctx)
 			if secret != "" {
 				body, _ := json.Marshal(map[string]string{"Token": secret}) // strings cannot fail
@@ -86,13 +86,13 @@ func (a *Agent) Handler(next http.Handler) http.Handler {
 	})
 }
 
-// serveWithSecret is Serve, and also passes Grant.Secret to handle.
-func (a *Agent) serveWithSecret(ctx context.Context, token string, req Request, handle func(context.Context, string)) {
+// redeemAndServe is Serve, and also passes Grant.Secret to handle.
+func (a *Agent) redeemAndServe(ctx context.Context, token string, req Request, handle func(context.Context, string)) {
 	if !IsCredential(token) || !a.ACLsEnabled() {
 		handle(ctx, "")
 		return
 	}
-	p, ok := parseRequest(req)
+	p, ok := parseDelegableRequest(req)
 	if !ok {
 		handle(auth.WithGrant(ctx, token, auth.Grant{Err: errInvalid}), "")
 		return

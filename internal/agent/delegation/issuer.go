@@ -41,7 +41,7 @@ const (
 func IsCredential(token string) bool { return strings.HasPrefix(token, credentialPrefix) }
 
 // splitCredential returns the parts of a credential, or false if it is malformed.
-func splitCredential(credential string) (issuer string, sealed []byte, ok bool) {
+func splitCredential(credential string) (issuerAddr string, sealed []byte, ok bool) {
 	if len(credential) > maxSize || !IsCredential(credential) {
 		return "", nil, false
 	}
@@ -124,7 +124,7 @@ func (i *Issuer) handleIssueCredential(ctx context.Context, r *httpapi.Request) 
 	if len(req.Node)+len(req.URI)+len(token) > maxSize {
 		return nil, failure.Newf(failure.BadRequest, "node, uri and the token exceed %d bytes", maxSize)
 	}
-	p, ok := parseRequest(req)
+	p, ok := parseDelegableRequest(req)
 	if !ok || token == "" {
 		return &httpapi.Response{Body: issueResponse{}}, nil
 	}
@@ -140,7 +140,7 @@ func (i *Issuer) RegisterRPC() rpc.Registration {
 }
 
 func (i *Issuer) handleRedeemCredential(ctx context.Context, r *Redemption) (*Grant, error) {
-	p, token, ok := i.decryptCredential(r)
+	p, token, ok := i.decryptAndVerifyCredential(r)
 	if !ok {
 		return nil, errInvalid
 	}
@@ -170,20 +170,20 @@ func (i *Issuer) handleRedeemCredential(ctx context.Context, r *Redemption) (*Gr
 		if !auth.Allow(authz.ACL, "", authz.Write) {
 			return nil, authz.DeniedError(auth, authz.ACL, "", authz.Write)
 		}
-		if g.Secret, err = i.secretForNode(ctx, token, p); err != nil {
+		if g.Secret, err = i.fetchSecretIfCallerIsNode(ctx, token, p); err != nil {
 			return nil, err
 		}
 	}
 	return g, nil
 }
 
-// decryptCredential returns the request and the token of a credential, or false if it is not valid for the request now.
-func (i *Issuer) decryptCredential(r *Redemption) (p parsedRequest, token string, ok bool) {
+// decryptAndVerifyCredential returns the request and the token of a credential, or false if it is not valid for the request now.
+func (i *Issuer) decryptAndVerifyCredential(r *Redemption) (p parsedRequest, token string, ok bool) {
 	_, sealed, ok := splitCredential(r.Credential)
 	if !ok || len(r.Request.Node)+len(r.Request.URI) > maxSize {
 		return p, "", false
 	}
-	if p, ok = parseRequest(r.Request); !ok {
+	if p, ok = parseDelegableRequest(r.Request); !ok {
 		return p, "", false
 	}
 	plain, err := i.aead.Open(nil, nil, sealed, p.binding)
@@ -229,8 +229,8 @@ func (i *Issuer) grantedPermissions(auth authz.Authorizer, p parsedRequest, serv
 	return granted
 }
 
-// secretForNode returns the secret of the token that a request sets, if the caller is the node of the request.
-func (i *Issuer) secretForNode(ctx context.Context, token string, p parsedRequest) (string, error) {
+// fetchSecretIfCallerIsNode returns the secret of the token that a request sets, if the caller is the node of the request.
+func (i *Issuer) fetchSecretIfCallerIsNode(ctx context.Context, token string, p parsedRequest) (string, error) {
 	if caller := i.cfg.Caller(ctx); !caller.Server && !strings.EqualFold(caller.Node, p.node) {
 		return "", failure.Newf(failure.PermissionDenied,
 			"%s: the certificate of the agent does not prove that it is node %s; issue one that names the node, and restart the agent",

@@ -34,8 +34,8 @@ type parsedRequest struct {
 	binding []byte
 }
 
-// parseRequest reports false if r is malformed or cannot be delegated.
-func parseRequest(r Request) (p parsedRequest, ok bool) {
+// parseDelegableRequest reports false if r is malformed or cannot be delegated.
+func parseDelegableRequest(r Request) (p parsedRequest, ok bool) {
 	u, err := url.ParseRequestURI(r.URI)
 	if err != nil || r.Node == "" {
 		return p, false

@@ -71,13 +71,13 @@ var errNXDomain = errors.New("no such name")
 
 // handleQuery returns the response to packet, or nil if there must be none. It is valid until the next call. wait
 // allows requests to other agents and recursors; without it, a query that needs them fails with cache.ErrNotCached.
-func (x *exchange) handleQuery(ctx context.Context, packet []byte, via transport, wait bool) ([]byte, error) {
+func (x *exchange) handleQuery(ctx context.Context, packet []byte, via transport, mayBlock bool) ([]byte, error) {
 	req, ok := dnswire.ParseQuery(packet)
 	if !ok {
 		return nil, nil
 	}
 	x.ctx, x.req, x.via, x.settings = ctx, req, via, x.server.settings.Load()
-	x.opts = cache.Options{Wait: wait, Fresh: !x.settings.AllowStale, MaxStale: x.settings.MaxStale}
+	x.opts = cache.Options{Wait: mayBlock, Fresh: !x.settings.AllowStale, MaxStale: x.settings.MaxStale}
 	x.msg.Reset()
 	x.recursorResponse, x.zone, x.suffixes, x.sorted = nil, nil, x.suffixes[:0], false
 	x.msg.Rcode, x.msg.RecursionAvailable = req.Rcode, len(x.settings.Recursors) > 0
@@ -142,33 +142,33 @@ func (x *exchange) routeQuery() error {
 	case err == nil, errors.Is(err, cache.ErrNotCached):
 		return err
 	case errors.Is(err, errNXDomain), failure.Is(err, failure.NoPath):
-		x.setErrorRcode(dns.RcodeNameError)
+		x.setRcodeAndClearRecords(dns.RcodeNameError)
 		x.msg.Authority = append(x.msg.Authority, x.soaRecord())
 	default:
 		x.server.log.Debug("could not answer a DNS query", "error", err)
-		x.setErrorRcode(dns.RcodeServerFailure)
+		x.setRcodeAndClearRecords(dns.RcodeServerFailure)
 	}
 	return nil
 }
 
-// setErrorRcode sets the response code and discards the records added so far.
-func (x *exchange) setErrorRcode(rcode int) {
+// setRcodeAndClearRecords sets the response code and discards the records added so far.
+func (x *exchange) setRcodeAndClearRecords(rcode int) {
 	x.msg.Rcode = rcode
 	x.msg.ClearRecords()
 }
 
 // addQuestionName adds the zone and the question name to the message's names. suffix is the number of trailing bytes
 // that belong to the zone; 0 if the name is in none of the server's zones.
-func (x *exchange) addQuestionName(suffix int) {
+func (x *exchange) addQuestionName(zoneBytes int) {
 	m := &x.msg
 	m.Authoritative = true
 	m.Zone = m.AddLabels(x.zone.wire[:len(x.zone.wire)-1], dnswire.Root)
 	raw := x.req.Name
 	switch {
-	case suffix == len(raw):
+	case zoneBytes == len(raw):
 		m.Question = m.Zone
-	case suffix > 0 && !m.Uncompressed:
-		m.Question = m.AddLabels(raw[:len(raw)-suffix], m.Zone)
+	case zoneBytes > 0 && !m.Uncompressed:
+		m.Question = m.AddLabels(raw[:len(raw)-zoneBytes], m.Zone)
 	default:
 		m.Question = m.AddLabels(raw[:len(raw)-1], dnswire.Root)
 	}
@@ -178,7 +178,7 @@ func (x *exchange) addQuestionName(suffix int) {
 func (x *exchange) answerInZone() error {
 	switch x.req.Type {
 	case dns.TypeAXFR, dns.TypeIXFR:
-		x.setErrorRcode(dns.RcodeNotImplemented)
+		x.setRcodeAndClearRecords(dns.RcodeNotImplemented)
 		return nil
 	case dns.TypeSOA:
 		x.msg.Answer = append(x.msg.Answer, x.soaRecord())
@@ -194,7 +194,7 @@ func (x *exchange) answerInZone() error {
 	case kindNode:
 		return x.answerNode(s)
 	case kindAddr:
-		return x.answerAddr(s)
+		return x.answerHexAddressName(s)
 	case kindService, kindConnect, kindIngress:
 		return x.answerService(s)
 	case kindQuery:
@@ -230,7 +230,7 @@ func (x *exchange) answerReverse() error {
 	if name == "" {
 		return errNXDomain
 	}
-	target, ok := x.msg.AddName(name, x.nameSuffix(kind, x.server.cfg.Datacenter))
+	target, ok := x.msg.AddName(name, x.getOrAddNameSuffix(kind, x.server.cfg.Datacenter))
 	if !ok {
 		return errNXDomain
 	}
@@ -244,7 +244,7 @@ type cachedSuffix struct {
 	ref      dnswire.Name
 }
 
-func (x *exchange) nameSuffix(kind, dc string) dnswire.Name {
+func (x *exchange) getOrAddNameSuffix(kind, dc string) dnswire.Name {
 	for _, p := range x.suffixes {
 		if p.kind == kind && p.dc == dc {
 			return p.ref

@@ -56,11 +56,11 @@ func parseLookupKind(label []byte) lookupKind {
 // parseName parses the labels before the zone, which must be in lower case. srv is true for
 // queries of type SRV, in which a label that begins with _ needs no "service" after it. It returns
 // false for names that cannot exist.
-func parseName(labels [][]byte, srv bool) (parsedName, bool) {
+func parseName(labels [][]byte, isSRVQuery bool) (parsedName, bool) {
 	for i := range slices.Backward(labels) {
 		k := parseLookupKind(labels[i])
 		parts := labels[:i]
-		if k == kindNone && srv && labels[i][0] == '_' {
+		if k == kindNone && isSRVQuery && labels[i][0] == '_' {
 			k, parts = kindService, labels[:i+1]
 		}
 		if k == kindNone {

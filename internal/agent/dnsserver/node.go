@@ -96,7 +96,7 @@ func (x *exchange) answerNode(s parsedName) error {
 		if a := selectTaggedAddress(n.Address, n.Tagged, f, x.needsWANAddress(s.dc)); f.includes(a.IP) {
 			m.Answer = append(m.Answer, addressRecord(m.Question, a.IP, x.settings.nodeTTL))
 		} else if !a.IP.IsValid() && !a.IsZero() {
-			if err := x.addCNAME(m.Question, a.Text, f, x.settings.nodeTTL, &m.Answer, 0, 0); err != nil {
+			if err := x.addCNAMEAndResolve(m.Question, a.Text, f, x.settings.nodeTTL, &m.Answer, 0, 0); err != nil {
 				return err
 			}
 		}
@@ -110,8 +110,8 @@ func (x *exchange) answerNode(s parsedName) error {
 	return nil
 }
 
-// answerAddr answers a query for a name that contains a hex-encoded IP address.
-func (x *exchange) answerAddr(s parsedName) error {
+// answerHexAddressName answers a query for a name that contains a hex-encoded IP address.
+func (x *exchange) answerHexAddressName(s parsedName) error {
 	ip, ok := parseHexAddress(s.name)
 	if !ok {
 		return errNXDomain
@@ -147,7 +147,7 @@ func addressRecord(owner dnswire.Name, ip netip.Addr, ttl uint32) dnswire.Record
 func (x *exchange) addMetaTXT(section *[]dnswire.Record, n *cache.Node, owner dnswire.Name, answerIndex int32) {
 	for _, p := range n.Meta {
 		x.txtBuf = x.txtBuf[:0]
-		if !isRawMetaKey(p.Key) {
+		if !isValueOnlyMetaKey(p.Key) {
 			x.txtBuf = append(appendEscapedKey(x.txtBuf, p.Key), '=')
 		}
 		x.txtBuf = append(x.txtBuf, p.Value...)
@@ -157,8 +157,8 @@ func (x *exchange) addMetaTXT(section *[]dnswire.Record, n *cache.Node, owner dn
 	}
 }
 
-// isRawMetaKey reports whether a metadata pair is returned without its key.
-func isRawMetaKey(key string) bool {
+// isValueOnlyMetaKey reports whether a metadata pair is returned without its key.
+func isValueOnlyMetaKey(key string) bool {
 	const prefix = "rfc1035-"
 	return len(key) >= len(prefix) && strings.EqualFold(key[:len(prefix)], prefix)
 }
@@ -192,8 +192,8 @@ func (x *exchange) addNameServers(section *[]dnswire.Record) error {
 	const maxCount = 3
 	m := &x.msg
 	for i := range min(len(x.order), maxCount) {
-		in := &svc.Instances[x.pickInstance(i)]
-		target, ok := m.AddName(in.Node.Name, x.nameSuffix("node", x.server.cfg.Datacenter))
+		in := &svc.Instances[x.shuffleNextInstance(i)]
+		target, ok := m.AddName(in.Node.Name, x.getOrAddNameSuffix("node", x.server.cfg.Datacenter))
 		if !ok || slices.ContainsFunc(*section, func(r dnswire.Record) bool { return r.Type == dns.TypeNS && m.SameLabels(r.Target, target) }) {
 			continue
 		}
@@ -222,9 +222,9 @@ func isValidHostLabel(name string) bool {
 	return name != ""
 }
 
-// pickInstance swaps a random remaining instance to pos and returns it, so that a response shuffles only as many
+// shuffleNextInstance swaps a random remaining instance to pos and returns it, so that a response shuffles only as many
 // instances as it can contain. Sorted instances are returned in order.
-func (x *exchange) pickInstance(pos int) int32 {
+func (x *exchange) shuffleNextInstance(pos int) int32 {
 	if x.sorted {
 		return x.order[pos]
 	}

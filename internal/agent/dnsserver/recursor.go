@@ -52,7 +52,7 @@ var (
 // forwardToRecursors forwards a query for another zone.
 func (x *exchange) forwardToRecursors() error {
 	x.zone = nil
-	x.setErrorRcode(dns.RcodeRefused)
+	x.setRcodeAndClearRecords(dns.RcodeRefused)
 	x.msg.Authoritative = false
 	if len(x.settings.Recursors) == 0 {
 		return nil
@@ -73,7 +73,7 @@ func (x *exchange) forwardToRecursors() error {
 
 // queryRecursors returns the first useful response: after SERVFAIL and REFUSED it tries the next
 // recursor. A response longer than limit is truncated to its question section, with TC set.
-func (x *exchange) queryRecursors(query []byte, via transport, limit int) ([]byte, error) {
+func (x *exchange) queryRecursors(query []byte, via transport, maxBytes int) ([]byte, error) {
 	question := dnswire.QuestionKey(query)
 	if !x.server.inFlight.tryAcquire(question) {
 		return nil, errLoop
@@ -95,7 +95,7 @@ func (x *exchange) queryRecursors(query []byte, via transport, limit int) ([]byt
 			err = errNoRecursorResponse
 			continue
 		}
-		if len(resp) > limit {
+		if len(resp) > maxBytes {
 			resp = dnswire.Truncate(resp)
 		}
 		return resp, nil
@@ -160,9 +160,9 @@ func readTCPMessage(r io.Reader) ([]byte, error) {
 // EDNS.
 const maxRecursed = 5
 
-// resolveViaRecursors adds the addresses of a name in another zone as records of owner. If no recursor responds, it
+// addAddressesFromRecursors adds the addresses of a name in another zone as records of owner. If no recursor responds, it
 // adds none.
-func (x *exchange) resolveViaRecursors(owner dnswire.Name, host string, ttl uint32, section *[]dnswire.Record, answerIndex int32) error {
+func (x *exchange) addAddressesFromRecursors(owner dnswire.Name, host string, ttl uint32, section *[]dnswire.Record, answerIndex int32) error {
 	if len(x.settings.Recursors) == 0 {
 		return nil
 	}

@@ -103,7 +103,7 @@ func (s *Server) initTypeCounters() {
 func (s *Server) SetSettings(settings Settings) {
 	var recursors []string
 	for _, at := range settings.Recursors {
-		if s.isSelf(at) {
+		if s.isOwnListenAddress(at) {
 			s.log.Warn("ignoring a recursor that is this agent itself", "recursor", at)
 			continue
 		}
@@ -113,8 +113,8 @@ func (s *Server) SetSettings(settings Settings) {
 	s.settings.Store(compileSettings(settings))
 }
 
-// isSelf reports whether a query sent to the address would reach this server.
-func (s *Server) isSelf(address string) bool {
+// isOwnListenAddress reports whether a query sent to the address would reach this server.
+func (s *Server) isOwnListenAddress(address string) bool {
 	ap, err := netip.ParseAddrPort(address)
 	if err != nil {
 		return false
@@ -163,7 +163,7 @@ func (s *Server) findZone(name []byte) *zone {
 }
 
 // recordMetrics records the metrics of an answered query.
-func (s *Server) recordMetrics(req *dnswire.Query, local bool, start time.Time) {
+func (s *Server) recordMetrics(req *dnswire.Query, inZone bool, start time.Time) {
 	if s.typeCounters != nil {
 		if c := s.typeCounters[req.Type]; c != nil {
 			c.Inc()
@@ -175,7 +175,7 @@ func (s *Server) recordMetrics(req *dnswire.Query, local bool, start time.Time) 
 	if req.Type == dns.TypePTR {
 		sample = s.cfg.Metrics.Reverse
 	}
-	if local && sample != nil {
+	if inZone && sample != nil {
 		sample.Observe(float64(time.Since(start)) / float64(time.Millisecond))
 	}
 }
@@ -185,7 +185,7 @@ func (s *Server) recordMetrics(req *dnswire.Query, local bool, start time.Time) 
 func (s *Server) Run(ctx context.Context, ready func()) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	stop := context.AfterFunc(ctx, s.closeAll)
+	stop := context.AfterFunc(ctx, s.closeSockets)
 	for _, pc := range s.cfg.Packets {
 		for range s.limits.Workers {
 			s.wg.Go(func() { cancel(s.servePackets(ctx, pc)) })
@@ -197,7 +197,7 @@ func (s *Server) Run(ctx context.Context, ready func()) error {
 	ready()
 	<-ctx.Done()
 	if stop() {
-		s.closeAll()
+		s.closeSockets()
 	}
 	s.wg.Wait()
 	if err := context.Cause(ctx); !errors.Is(err, context.Canceled) {
@@ -206,7 +206,7 @@ func (s *Server) Run(ctx context.Context, ready func()) error {
 	return nil
 }
 
-func (s *Server) closeAll() {
+func (s *Server) closeSockets() {
 	for _, pc := range s.cfg.Packets {
 		_ = pc.Close()
 	}
@@ -244,7 +244,7 @@ func (s *Server) servePackets(ctx context.Context, pc net.PacketConn) error {
 		resp, err := x.handleQuery(ctx, buffer[:n], overUDP, false)
 		if errors.Is(err, cache.ErrNotCached) {
 			if !s.tryHandleAsync(ctx, append([]byte(nil), buffer[:n]...), socket, from) {
-				x.setErrorRcode(dns.RcodeServerFailure)
+				x.setRcodeAndClearRecords(dns.RcodeServerFailure)
 				resp = x.msg.Pack(&x.req, plainUDPBytes)
 			}
 		}
@@ -286,7 +286,7 @@ func (s *Server) handleBlocking(ctx context.Context, packet []byte, via transpor
 	x.client = client
 	resp, err := x.handleQuery(ctx, packet, via, true)
 	if err != nil { // a Lookup that violates its contract
-		x.setErrorRcode(dns.RcodeServerFailure)
+		x.setRcodeAndClearRecords(dns.RcodeServerFailure)
 		resp = x.msg.Pack(&x.req, x.maxResponseBytes())
 	}
 	return resp, x
@@ -364,7 +364,7 @@ func (s *Server) handleTCPQuery(ctx context.Context, packet []byte, ip netip.Add
 		return resp, x
 	}
 	if !s.limiter.allow(ip, time.Now()) {
-		x.setErrorRcode(dns.RcodeServerFailure)
+		x.setRcodeAndClearRecords(dns.RcodeServerFailure)
 		return x.msg.Pack(&x.req, x.maxResponseBytes()), x
 	}
 	s.exchanges.Put(x)

@@ -42,14 +42,14 @@ func (x *exchange) answerService(s parsedName) error {
 	if err != nil {
 		return err
 	}
-	if x.filterInstances(svc, s.tag); len(x.order) == 0 {
+	if x.selectHealthyInstances(svc, s.tag); len(x.order) == 0 {
 		return errNXDomain
 	}
 	return x.answerWithInstances(svc, s, x.settings.serviceTTL(s.name))
 }
 
 func (x *exchange) answerPreparedQuery(s parsedName) error {
-	found, err := x.server.cfg.Lookup.Query(x.ctx, s.dc, s.name, x.sourceAddress(), x.opts)
+	found, err := x.server.cfg.Lookup.Query(x.ctx, s.dc, s.name, x.clientOrSubnetAddress(), x.opts)
 	if err != nil {
 		return err
 	}
@@ -68,8 +68,8 @@ func (x *exchange) answerPreparedQuery(s parsedName) error {
 	return x.answerWithInstances(found.Service, parsedName{kind: kindService, name: found.Name, dc: found.Datacenter}, ttl)
 }
 
-// sourceAddress returns the client's address or, if a resolver sent the query for it, the EDNS client subnet.
-func (x *exchange) sourceAddress() netip.Addr {
+// clientOrSubnetAddress returns the client's address or, if a resolver sent the query for it, the EDNS client subnet.
+func (x *exchange) clientOrSubnetAddress() netip.Addr {
 	const header = 4 // family, source prefix length, scope prefix length
 	if len(x.req.Subnet) <= header {
 		return x.client
@@ -122,8 +122,8 @@ func (x *exchange) lookupInstances(s parsedName) (*cache.Service, error) {
 	return x.server.cfg.Lookup.Service(x.ctx, s.dc, s.name, x.opts)
 }
 
-// filterInstances stores the indexes of the healthy instances with the tag in x.order.
-func (x *exchange) filterInstances(svc *cache.Service, tag string) {
+// selectHealthyInstances stores the indexes of the healthy instances with the tag in x.order.
+func (x *exchange) selectHealthyInstances(svc *cache.Service, tag string) {
 	x.order = x.order[:0]
 	if svc == nil {
 		return
@@ -209,7 +209,7 @@ func (x *exchange) addAddressRecords(svc *cache.Service, s parsedName, f address
 	host := ""
 	x.resetSeen()
 	for i := range x.order {
-		a := x.instanceEndpoint(&svc.Instances[x.pickInstance(i)], f, wan)
+		a := x.instanceEndpoint(&svc.Instances[x.shuffleNextInstance(i)], f, wan)
 		if !a.IP.IsValid() {
 			if host == "" {
 				host = a.Text
@@ -228,7 +228,7 @@ func (x *exchange) addAddressRecords(svc *cache.Service, s parsedName, f address
 	if len(m.Answer) > 0 || host == "" {
 		return nil
 	}
-	return x.addCNAME(m.Question, host, f, ttl, &m.Answer, 0, 0)
+	return x.addCNAMEAndResolve(m.Question, host, f, ttl, &m.Answer, 0, 0)
 }
 
 // resetSeen empties x.seen. A map that has grown large is replaced, because clearing it is slow.
@@ -259,7 +259,7 @@ func (x *exchange) addSRVRecords(svc *cache.Service, s parsedName, ttl uint32) e
 	maxCount := x.maxAnswers(dns.TypeSRV)
 	x.resetSeen()
 	for i := range x.order {
-		in := &svc.Instances[x.pickInstance(i)]
+		in := &svc.Instances[x.shuffleNextInstance(i)]
 		a := x.instanceEndpoint(in, anyFamily, wan)
 		k := recordKey{ip: a.IP, port: uint16(a.port)} // ports are validated at registration
 		if !a.IP.IsValid() || a.isNode {
@@ -300,7 +300,7 @@ func (x *exchange) addNodeMetaOnce(n *cache.Node, a endpoint, target dnswire.Nam
 	}
 	if !a.isNode {
 		var ok bool
-		if target, ok = x.msg.AddName(n.Name, x.nameSuffix("node", dc)); !ok {
+		if target, ok = x.msg.AddName(n.Name, x.getOrAddNameSuffix("node", dc)); !ok {
 			return
 		}
 	}
@@ -309,7 +309,7 @@ func (x *exchange) addNodeMetaOnce(n *cache.Node, a endpoint, target dnswire.Nam
 
 // addSRVTarget adds and returns the target name for an SRV record. It reports whether the additional section already
 // contains that name's addresses.
-func (x *exchange) addSRVTarget(in *cache.Instance, a endpoint, dc string, ttl uint32, answerIndex int32) (target dnswire.Name, known bool, err error) {
+func (x *exchange) addSRVTarget(in *cache.Instance, a endpoint, dc string, ttl uint32, answerIndex int32) (target dnswire.Name, addressesAdded bool, err error) {
 	m := &x.msg
 	if !a.IP.IsValid() {
 		target, ok := m.AddName(a.Text, dnswire.Root)
@@ -319,10 +319,10 @@ func (x *exchange) addSRVTarget(in *cache.Instance, a endpoint, dc string, ttl u
 		if x.checkAndMarkSeen(recordKey{kind: keyHost, text: a.Text}) {
 			return target, true, nil
 		}
-		return target, true, x.resolveHost(target, a.Text, anyFamily, ttl, &m.Additional, 0, answerIndex)
+		return target, true, x.addHostRecords(target, a.Text, anyFamily, ttl, &m.Additional, 0, answerIndex)
 	}
 	if a.isNode {
-		if target, ok := m.AddName(in.Node.Name, x.nameSuffix("node", dc)); ok {
+		if target, ok := m.AddName(in.Node.Name, x.getOrAddNameSuffix("node", dc)); ok {
 			return target, x.checkAndMarkSeen(recordKey{kind: keyTarget, ip: a.IP, text: in.Node.Name}), nil
 		}
 	}
@@ -333,26 +333,26 @@ func (x *exchange) addSRVTarget(in *cache.Instance, a endpoint, dc string, ttl u
 	if strings.HasSuffix(dc, cache.PeerSuffix) {
 		dc = "" // as in Consul; the datacenter of an address does not matter
 	}
-	target = m.AddLabels(digits[:1+2*len(raw)], x.nameSuffix("addr", dc))
+	target = m.AddLabels(digits[:1+2*len(raw)], x.getOrAddNameSuffix("addr", dc))
 	return target, x.checkAndMarkSeen(recordKey{kind: keyTarget, ip: a.IP}), nil
 }
 
 // maxCNAMEDepth limits CNAME chains in the server's zones.
 const maxCNAMEDepth = 3
 
-// addCNAME adds a CNAME from owner to host, and the records of host.
-func (x *exchange) addCNAME(owner dnswire.Name, host string, f addressFamily, ttl uint32, section *[]dnswire.Record, depth int, answerIndex int32) error {
+// addCNAMEAndResolve adds a CNAME from owner to host, and the records of host.
+func (x *exchange) addCNAMEAndResolve(owner dnswire.Name, host string, f addressFamily, ttl uint32, section *[]dnswire.Record, depth int, answerIndex int32) error {
 	target, ok := x.msg.AddName(host, dnswire.Root)
 	if !ok {
 		return errNXDomain
 	}
 	*section = append(*section, dnswire.Record{Owner: owner, Target: target, Type: dns.TypeCNAME, TTL: ttl, AnswerIndex: answerIndex})
-	return x.resolveHost(target, host, f, ttl, section, depth, answerIndex)
+	return x.addHostRecords(target, host, f, ttl, section, depth, answerIndex)
 }
 
-// resolveHost adds the addresses of host as records of owner. Names in the server's zones are resolved from the
+// addHostRecords adds the addresses of host as records of owner. Names in the server's zones are resolved from the
 // catalog, others by the recursors.
-func (x *exchange) resolveHost(owner dnswire.Name, host string, f addressFamily, ttl uint32, section *[]dnswire.Record, depth int, answerIndex int32) error {
+func (x *exchange) addHostRecords(owner dnswire.Name, host string, f addressFamily, ttl uint32, section *[]dnswire.Record, depth int, answerIndex int32) error {
 	wire, ok := dnswire.AppendLabels(nil, strings.ToLower(host))
 	if !ok {
 		return nil
@@ -360,29 +360,29 @@ func (x *exchange) resolveHost(owner dnswire.Name, host string, f addressFamily,
 	wire = append(wire, 0)
 	z := x.server.findZone(wire)
 	if z == nil {
-		return x.resolveViaRecursors(owner, host, ttl, section, answerIndex)
+		return x.addAddressesFromRecursors(owner, host, ttl, section, answerIndex)
 	}
 	s, ok := parseName(dnswire.SplitLabels(nil, wire[:len(wire)-len(z.wire)]), false)
 	if !ok || depth >= maxCNAMEDepth {
 		return nil
 	}
-	next, err := x.resolveInZone(owner, s, f, ttl, section, answerIndex)
+	next, err := x.addInZoneAddresses(owner, s, f, ttl, section, answerIndex)
 	if err != nil || next == "" {
 		return err
 	}
-	return x.addCNAME(owner, next, f, ttl, section, depth+1, answerIndex)
+	return x.addCNAMEAndResolve(owner, next, f, ttl, section, depth+1, answerIndex)
 }
 
-// resolveInZone adds the addresses of a name in the server's zones. If the name refers to another host name, it returns
+// addInZoneAddresses adds the addresses of a name in the server's zones. If the name refers to another host name, it returns
 // that name.
-func (x *exchange) resolveInZone(owner dnswire.Name, s parsedName, f addressFamily, ttl uint32, section *[]dnswire.Record, answerIndex int32) (next string, err error) {
+func (x *exchange) addInZoneAddresses(owner dnswire.Name, s parsedName, f addressFamily, ttl uint32, section *[]dnswire.Record, answerIndex int32) (cnameTarget string, err error) {
 	add := func(a cache.Address) {
 		if f.includes(a.IP) {
 			r := addressRecord(owner, a.IP, ttl)
 			r.AnswerIndex = answerIndex
 			*section = append(*section, r)
 		} else if !a.IP.IsValid() {
-			next = a.Text
+			cnameTarget = a.Text
 		}
 	}
 	switch s.kind {
@@ -403,12 +403,12 @@ func (x *exchange) resolveInZone(owner dnswire.Name, s parsedName, f addressFami
 		}
 		order := x.order // the instances of the service that led here
 		x.order = nil
-		x.filterInstances(svc, s.tag)
+		x.selectHealthyInstances(svc, s.tag)
 		for i := range min(len(x.order), x.maxAnswers(dns.TypeA)) {
-			add(x.instanceEndpoint(&svc.Instances[x.pickInstance(i)], f, x.needsWANAddress(s.dc)).Address)
+			add(x.instanceEndpoint(&svc.Instances[x.shuffleNextInstance(i)], f, x.needsWANAddress(s.dc)).Address)
 		}
 		x.order = order
 	default: // other kinds have no address
 	}
-	return next, nil
+	return cnameTarget, nil
 }

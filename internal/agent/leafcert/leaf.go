@@ -27,8 +27,8 @@ type Leaf struct {
 	renewAt   time.Time
 }
 
-// isValid reports whether the leaf has not expired.
-func (l *Leaf) isValid(now time.Time) bool { return l != nil && now.Before(l.ValidBefore) }
+// isUnexpired reports whether the leaf has not expired.
+func (l *Leaf) isUnexpired(now time.Time) bool { return l != nil && now.Before(l.ValidBefore) }
 
 // key identifies a leaf. Tokens do not share leaves, because the servers check the token at every
 // signing.
@@ -78,14 +78,14 @@ func (s *Store) Leaf(ctx context.Context, token, service string, index uint64, w
 }
 
 // awaitLeaf waits for a change of e. It returns neither leaf nor error if e was deleted.
-func (s *Store) awaitLeaf(ctx context.Context, e *entry, index uint64, deadline <-chan time.Time, fresh *Freshness) (*Leaf, error) {
+func (s *Store) awaitLeaf(ctx context.Context, e *entry, waitIndex uint64, deadline <-chan time.Time, fresh *Freshness) (*Leaf, error) {
 	for {
 		state, changed := e.state.Watch()
-		valid := state.leaf.isValid(time.Now())
+		valid := state.leaf.isUnexpired(time.Now())
 		switch {
 		case state.deleted:
 			return nil, nil
-		case valid && state.leaf.ModifyIndex > index:
+		case valid && state.leaf.ModifyIndex > waitIndex:
 			return state.leaf, nil
 		case !valid && state.err != nil:
 			return nil, state.err
@@ -99,10 +99,10 @@ func (s *Store) awaitLeaf(ctx context.Context, e *entry, index uint64, deadline 
 		select {
 		case <-changed:
 		case <-timeout:
-			if state.leaf.isValid(time.Now()) {
+			if state.leaf.isUnexpired(time.Now()) {
 				return state.leaf, nil
 			}
-			index = 0 // it expired meanwhile: wait for a new leaf or an error
+			waitIndex = 0 // it expired meanwhile: wait for a new leaf or an error
 		case <-ctx.Done():
 			return nil, ctx.Err()
 		}
@@ -119,7 +119,7 @@ func (s *Store) acquireEntry(k key) (*entry, error) {
 	}
 	e := s.leaves[k]
 	if e == nil {
-		if len(s.leaves) >= s.cfg.MaxLeaves && !s.evictOldestLocked() {
+		if len(s.leaves) >= s.cfg.MaxLeaves && !s.evictOldestIdleLocked() {
 			return nil, failure.Newf(failure.RateLimited, "this agent keeps %d certificates already, all of them in use", len(s.leaves))
 		}
 		ctx, cancel := context.WithCancel(s.running)
@@ -141,9 +141,9 @@ func (s *Store) releaseEntry(e *entry) {
 	e.waiting--
 }
 
-// evictOldestLocked deletes the entry with the oldest request among those without readers, and reports whether
+// evictOldestIdleLocked deletes the entry with the oldest request among those without readers, and reports whether
 // there was one. The caller holds the lock.
-func (s *Store) evictOldestLocked() bool {
+func (s *Store) evictOldestIdleLocked() bool {
 	var oldest *entry
 	for _, e := range s.leaves {
 		if e.waiting == 0 && (oldest == nil || e.lastRequest.Before(oldest.lastRequest)) {
@@ -189,7 +189,7 @@ func (s *Store) runRenewalLoop(ctx context.Context, e *entry, r *rootsWatch) {
 			if isTemporary(err) && time.Since(start) < temporaryRetryPeriod {
 				next = fastRetry
 			}
-			if s.handleSignError(e, err, start) || next.Wait(ctx) != nil {
+			if s.publishSignError(e, err, start) || next.Wait(ctx) != nil {
 				return
 			}
 			continue
@@ -198,7 +198,7 @@ func (s *Store) runRenewalLoop(ctx context.Context, e *entry, r *rootsWatch) {
 		fastRetry.Reset()
 		e.state.Set(leafState{leaf: leaf})
 		s.cfg.Logger.Debug("created a certificate", logging.KeyService, e.key.service, "serial", leaf.SerialNumber, "until", leaf.ValidBefore)
-		if !s.awaitRenewal(ctx, e, leaf, r) {
+		if !s.awaitRenewalDue(ctx, e, leaf, r) {
 			return
 		}
 		start = time.Now()
@@ -219,22 +219,22 @@ func isTemporary(err error) bool {
 	return failure.Is(err, failure.RateLimited) || failure.Is(err, failure.OutcomeUnknown)
 }
 
-// handleSignError publishes an error. It reports whether the entry is no longer needed, because it has
+// publishSignError publishes an error. It reports whether the entry is no longer needed, because it has
 // neither a leaf nor readers.
-func (s *Store) handleSignError(e *entry, err error, start time.Time) (done bool) {
+func (s *Store) publishSignError(e *entry, err error, firstAttemptAt time.Time) (entryDropped bool) {
 	old := e.state.Get().leaf
 	now := time.Now()
-	if !old.isValid(now) && isTemporary(err) && now.Sub(start) < temporaryRetryPeriod {
+	if !old.isUnexpired(now) && isTemporary(err) && now.Sub(firstAttemptAt) < temporaryRetryPeriod {
 		return false
 	}
 	if old != nil {
 		level := s.cfg.Logger.Warn
-		if !old.isValid(now) {
+		if !old.isUnexpired(now) {
 			level = s.cfg.Logger.Error
 		}
 		level("cannot renew a certificate; will retry", logging.KeyService, e.key.service, "until", old.ValidBefore, logging.KeyError, err)
 		e.state.Set(leafState{leaf: old, err: err})
-		return !old.isValid(now) && s.removeIfUnusedSince(e, now.Add(-s.cfg.IdleAfter))
+		return !old.isUnexpired(now) && s.removeIfUnusedSince(e, now.Add(-s.cfg.IdleAfter))
 	}
 	// Current readers receive the error. The next one creates a new entry.
 	s.mu.Lock()
@@ -292,23 +292,23 @@ func (s *Store) issueLeaf(ctx context.Context, k key, r *rootsWatch) (*Leaf, err
 	}
 	now := time.Now()
 	leaf.createdAt = now
-	if !leaf.isValid(now) {
+	if !leaf.isUnexpired(now) {
 		return nil, failure.Newf(failure.Unavailable, "the servers signed a certificate that ended at %s: compare the clocks of this node and of the servers", leaf.ValidBefore.Format(time.RFC3339))
 	}
-	leaf.renewAt = now.Add(renewAfter(leaf.ValidBefore.Sub(now)))
+	leaf.renewAt = now.Add(jitteredRenewalAge(leaf.ValidBefore.Sub(now)))
 	return leaf, nil
 }
 
-// renewAfter returns the age at which a leaf is renewed: about two thirds of its lifetime, with jitter so that leaves
+// jitteredRenewalAge returns the age at which a leaf is renewed: about two thirds of its lifetime, with jitter so that leaves
 // of the same age are not renewed at once.
-func renewAfter(lifetime time.Duration) time.Duration {
+func jitteredRenewalAge(lifetime time.Duration) time.Duration {
 	const from, spread = 0.6, 0.4 / 3
 	return time.Duration((from + spread*rand.Float64()) * float64(lifetime))
 }
 
-// awaitRenewal waits until the leaf must be renewed, because of its age, because it is not valid yet, or because
+// awaitRenewalDue waits until the leaf must be renewed, because of its age, because it is not valid yet, or because
 // another root has become active. It returns false if the leaf is no longer needed.
-func (s *Store) awaitRenewal(ctx context.Context, e *entry, leaf *Leaf, r *rootsWatch) bool {
+func (s *Store) awaitRenewalDue(ctx context.Context, e *entry, leaf *Leaf, r *rootsWatch) bool {
 	age := time.NewTimer(time.Until(leaf.renewAt))
 	defer age.Stop()
 	clock := time.NewTicker(signer.PrematureCheckInterval)

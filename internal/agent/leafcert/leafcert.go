@@ -137,8 +137,8 @@ type rootsWatch struct {
 	waiting  int // number of blocked readers
 }
 
-// acquireRoots returns the roots watch, which keeps running at least until releaseRoots is called.
-func (s *Store) acquireRoots() (*rootsWatch, error) {
+// acquireRootsWatch returns the roots watch, which keeps running at least until releaseRootsWatch is called.
+func (s *Store) acquireRootsWatch() (*rootsWatch, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	r, err := s.ensureRootsWatchLocked()
@@ -148,7 +148,7 @@ func (s *Store) acquireRoots() (*rootsWatch, error) {
 	return r, err
 }
 
-func (s *Store) releaseRoots(r *rootsWatch) {
+func (s *Store) releaseRootsWatch(r *rootsWatch) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	r.waiting--
@@ -172,11 +172,11 @@ func (s *Store) ensureRootsWatchLocked() (*rootsWatch, error) {
 // Roots returns the roots. If index is not zero, it blocks until their index is higher, but at most for wait. While the
 // servers are unavailable, it returns the cached roots. It fails if there are none.
 func (s *Store) Roots(ctx context.Context, index uint64, wait time.Duration) (*Roots, Freshness, error) {
-	r, err := s.acquireRoots()
+	r, err := s.acquireRootsWatch()
 	if err != nil {
 		return nil, Freshness{}, err
 	}
-	defer s.releaseRoots(r)
+	defer s.releaseRootsWatch(r)
 	deadline := time.NewTimer(wait)
 	defer deadline.Stop()
 	var fresh Freshness
@@ -245,9 +245,9 @@ func (s *Store) dropRootsIfIdle(r *rootsWatch) bool {
 }
 
 // fetchRoots queries a server once. If index is not zero, the query blocks until the roots' index is higher.
-func (s *Store) fetchRoots(ctx context.Context, index uint64) (*Roots, uint64, error) {
+func (s *Store) fetchRoots(ctx context.Context, waitIndex uint64) (*Roots, uint64, error) {
 	var list struct{ ActiveRootID, TrustDomain string }
-	resp, err := s.cfg.API.Get(ctx, "/v1/connect/ca/roots", client.Options{Index: index, Wait: s.cfg.Wait}, &list)
+	resp, err := s.cfg.API.Get(ctx, "/v1/connect/ca/roots", client.Options{Index: waitIndex, Wait: s.cfg.Wait}, &list)
 	if err != nil {
 		return nil, 0, client.StripStatus(err)
 	}

@@ -47,23 +47,23 @@ func (a *localAliases) newAliasPermissions(auth authz.Authorizer, target string)
 	return access
 }
 
-// isLocalAlias reports whether a check is an alias of this node or of one of its services. updateAliases sets its
+// isLocalAlias reports whether a check is an alias of this node or of one of its services. recomputeAliasStatuses sets its
 // status, not the runner.
 func (r *registry) isLocalAlias(c *checkState) bool {
 	return c.def != nil && c.def.Kind() == checks.Alias &&
 		(c.def.AliasNode == "" || strings.EqualFold(c.def.AliasNode, r.cfg.Node.Name))
 }
 
-// belongsToClient reports whether a check runs with a client's permissions instead of the agent's.
-func (c *checkState) belongsToClient() bool { return c.source == FromAPI && c.token != "" }
+// usesClientToken reports whether a check runs with a client's permissions instead of the agent's.
+func (c *checkState) usesClientToken() bool { return c.source == FromAPI && c.token != "" }
 
-// isRestricted reports whether aliasPermissions apply to a local alias.
-func (a *localAliases) isRestricted(c *checkState) bool {
-	return a.cfg.Authz != nil && c.belongsToClient()
+// needsPermissionCheck reports whether aliasPermissions apply to a local alias.
+func (a *localAliases) needsPermissionCheck(c *checkState) bool {
+	return a.cfg.Authz != nil && c.usesClientToken()
 }
 
-// aliasTarget returns the name of the service that a local alias names by ID, or "" if there is none.
-func (a *localAliases) aliasTarget(c *checkState) string {
+// targetServiceName returns the name of the service that a local alias names by ID, or "" if there is none.
+func (a *localAliases) targetServiceName(c *checkState) string {
 	if i := a.services[c.def.AliasService]; i != nil {
 		return i.row.Service
 	}
@@ -94,7 +94,7 @@ func (cl caller) authorizeAlias(c *checkState) error {
 		// permission.
 		return cl.requirePermission(authz.Node, c.def.AliasNode, authz.Read)
 	}
-	target := r.aliases.aliasTarget(c)
+	target := r.aliases.targetServiceName(c)
 	c.alias = r.aliases.newAliasPermissions(cl.auth, target)
 	switch {
 	case c.def.AliasService == "":
@@ -126,7 +126,7 @@ func (s *State) AuthorizeAliases(ctx context.Context, ready func()) error {
 		case <-ctx.Done():
 			return nil
 		}
-		if s.registry.aliases.resolveAliasTokens(ctx) {
+		if s.registry.aliases.refreshAliasPermissions(ctx) {
 			timer.Reset(aliasRecheckInterval)
 		} else {
 			timer.Reset(aliasRetryDelay)
@@ -134,10 +134,10 @@ func (s *State) AuthorizeAliases(ctx context.Context, ready func()) error {
 	}
 }
 
-// resolveAliasTokens updates the permissions of all local aliases. It returns false if a token could not be resolved;
+// refreshAliasPermissions updates the permissions of all local aliases. It returns false if a token could not be resolved;
 // its aliases then keep their permissions. It locks mu, but not while it resolves a token.
-func (a *localAliases) resolveAliasTokens(ctx context.Context) (complete bool) {
-	byToken := a.restrictedAliases()
+func (a *localAliases) refreshAliasPermissions(ctx context.Context) (complete bool) {
+	byToken := a.clientAliasesByToken()
 	resolved := make(map[string]authz.Authorizer, len(byToken)) // nil for a token that does not exist
 	for token := range byToken {
 		switch auth, err := a.cfg.Authz.Resolve(ctx, token); {
@@ -152,7 +152,7 @@ func (a *localAliases) resolveAliasTokens(ctx context.Context) (complete bool) {
 	changed := false
 	for token, auth := range resolved {
 		for _, c := range byToken[token] {
-			access := aliasPermissions{known: true, target: a.aliasTarget(c)}
+			access := aliasPermissions{known: true, target: a.targetServiceName(c)}
 			if auth != nil {
 				access = a.newAliasPermissions(auth, access.target)
 			}
@@ -161,13 +161,13 @@ func (a *localAliases) resolveAliasTokens(ctx context.Context) (complete bool) {
 		}
 	}
 	if changed {
-		a.updateAliases()
+		a.recomputeAliasStatuses()
 	}
 	return len(resolved) == len(byToken)
 }
 
-// restrictedAliases returns the local aliases of clients by token. It locks mu.
-func (a *localAliases) restrictedAliases() map[string][]*checkState {
+// clientAliasesByToken returns the local aliases of clients by token. It locks mu.
+func (a *localAliases) clientAliasesByToken() map[string][]*checkState {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	if a.count == 0 {
@@ -175,22 +175,22 @@ func (a *localAliases) restrictedAliases() map[string][]*checkState {
 	}
 	byToken := map[string][]*checkState{}
 	for _, c := range a.checks {
-		if a.isRestricted(c) && a.isLocalAlias(c) {
+		if a.needsPermissionCheck(c) && a.isLocalAlias(c) {
 			byToken[c.token] = append(byToken[c.token], c)
 		}
 	}
 	return byToken
 }
 
-// isComputedAlias reports whether updateAliases sets the status of a check. After a restart, an alias of another
+// isComputedAlias reports whether recomputeAliasStatuses sets the status of a check. After a restart, an alias of another
 // service keeps its status until its token has been resolved.
 func (a *localAliases) isComputedAlias(c *checkState) bool {
-	return a.isLocalAlias(c) && (c.alias.known || !a.isRestricted(c) || a.ownsTarget(c, a.aliasTarget(c)))
+	return a.isLocalAlias(c) && (c.alias.known || !a.needsPermissionCheck(c) || a.ownsTarget(c, a.targetServiceName(c)))
 }
 
-// updateAliases computes the status of local aliases. They start as passing and are iterated to a fixed point. That
+// recomputeAliasStatuses computes the status of local aliases. They start as passing and are iterated to a fixed point. That
 // also works for aliases of aliases, and mutual aliases do not remain critical.
-func (r *registry) updateAliases() {
+func (r *registry) recomputeAliasStatuses() {
 	if r.aliases.count == 0 {
 		return
 	}
@@ -204,7 +204,7 @@ func (r *registry) updateAliases() {
 		settled = true
 		next := maps.Clone(now)
 		for id, old := range now {
-			status, output := r.aliases.aliasStatus(id, now)
+			status, output := r.aliases.computeAliasStatus(id, now)
 			if status != old.Status || old.Output == "" {
 				next[id] = checks.AliasedCheck{Status: status, Output: output}
 				settled = settled && status == old.Status
@@ -213,17 +213,17 @@ func (r *registry) updateAliases() {
 		now = next
 	}
 	for id, c := range now {
-		r.setStatus(id, c.Status, c.Output)
+		r.setCheckStatus(id, c.Status, c.Output)
 	}
 }
 
 // canReadTarget reports whether a local alias's service exists and the alias is allowed to read it. If the service is
 // not the one for which the permissions were checked, it requests a recheck.
 func (a *localAliases) canReadTarget(c *checkState) bool {
-	switch target := a.aliasTarget(c); {
+	switch target := a.targetServiceName(c); {
 	case target == "":
 		return false
-	case !a.isRestricted(c) || a.ownsTarget(c, target):
+	case !a.needsPermissionCheck(c) || a.ownsTarget(c, target):
 		return true
 	case target == c.alias.target:
 		return c.alias.readsTarget
@@ -235,12 +235,12 @@ func (a *localAliases) canReadTarget(c *checkState) bool {
 	return false
 }
 
-// aliasStatus returns the status and output of a local alias, given the status of the other aliases. A target that the
+// computeAliasStatus returns the status and output of a local alias, given the status of the other aliases. A target that the
 // alias is not allowed to read appears not to exist.
-func (a *localAliases) aliasStatus(id string, aliases map[string]checks.AliasedCheck) (status, output string) {
+func (a *localAliases) computeAliasStatus(id string, aliases map[string]checks.AliasedCheck) (status, output string) {
 	alias := a.checks[id]
 	serviceID := alias.def.AliasService
-	readsNode := !a.isRestricted(alias) || alias.alias.readsNode
+	readsNode := !a.needsPermissionCheck(alias) || alias.alias.readsNode
 	switch {
 	case serviceID == "" && !readsNode:
 		return api.Critical, checks.NodeNotFoundOutput(a.cfg.Node.Name)
@@ -248,7 +248,7 @@ func (a *localAliases) aliasStatus(id string, aliases map[string]checks.AliasedC
 		return api.Critical, checks.ServiceNotFoundOutput(serviceID, a.cfg.Node.Name)
 	}
 	var seen []checks.AliasedCheck
-	for other, c := range a.checksOf(serviceID) {
+	for other, c := range a.nodeAndServiceChecks(serviceID) {
 		if other == id {
 			continue
 		}

@@ -29,8 +29,8 @@ func (cl caller) requirePermission(r authz.Resource, name string, a authz.Access
 	return authz.DeniedError(cl.auth, r, name, a)
 }
 
-// requireWrite requires write permission for a service or, if its name is "", for this node.
-func (cl caller) requireWrite(service string) error {
+// requireServiceOrNodeWrite requires write permission for a service or, if its name is "", for this node.
+func (cl caller) requireServiceOrNodeWrite(service string) error {
 	if service == "" {
 		return cl.requirePermission(authz.Node, cl.reg.cfg.Node.Name, authz.Write)
 	}
@@ -40,7 +40,7 @@ func (cl caller) requireWrite(service string) error {
 // authorizeService authorizes the registration of a service with its checks. The caller holds registry.mu.
 func (cl caller) authorizeService(reg *registration) error {
 	row := reg.instance.row
-	if err := cl.requireWrite(row.Service); err != nil {
+	if err := cl.requireServiceOrNodeWrite(row.Service); err != nil {
 		return err
 	}
 	// The other services that it affects; "" is none.
@@ -59,7 +59,7 @@ func (cl caller) authorizeService(reg *registration) error {
 		if name == "" || name == row.Service {
 			continue
 		}
-		if err := cl.requireWrite(name); err != nil {
+		if err := cl.requireServiceOrNodeWrite(name); err != nil {
 			return err
 		}
 	}
@@ -75,7 +75,7 @@ func (cl caller) authorizeService(reg *registration) error {
 // the target of an alias. The caller holds registry.mu.
 func (cl caller) authorizeCheck(id string, c *checkState) error {
 	if old := cl.reg.checks[id]; old != nil && old.row.ServiceName != c.row.ServiceName {
-		if err := cl.requireWrite(old.row.ServiceName); err != nil {
+		if err := cl.requireServiceOrNodeWrite(old.row.ServiceName); err != nil {
 			return err
 		}
 	}
@@ -85,19 +85,19 @@ func (cl caller) authorizeCheck(id string, c *checkState) error {
 // authorizeDeregistration authorizes the removal of an existing service. Its sidecar is removed with it, which needs no
 // further permission as long as the sidecar is a proxy of this service. The caller holds registry.mu.
 func (cl caller) authorizeDeregistration(i *instance) error {
-	if err := cl.requireWrite(i.row.Service); err != nil {
+	if err := cl.requireServiceOrNodeWrite(i.row.Service); err != nil {
 		return err
 	}
 	sidecar := cl.reg.services[i.row.ID+sidecarSuffix]
 	if sidecar == nil || !sidecar.sidecar || sidecar.destinationService() == i.row.Service {
 		return nil
 	}
-	return cl.requireWrite(sidecar.row.Service)
+	return cl.requireServiceOrNodeWrite(sidecar.row.Service)
 }
 
-// isReservedCheck reports whether only the agent or the leader is allowed to register a check with this ID. It ignores
+// isReservedCheckID reports whether only the agent or the leader is allowed to register a check with this ID. It ignores
 // case, so that no check can impersonate one of theirs.
-func isReservedCheck(id string) bool {
+func isReservedCheckID(id string) bool {
 	hasPrefix := len(id) >= len(api.ServiceMaintenanceCheckPrefix) && strings.EqualFold(id[:len(api.ServiceMaintenanceCheckPrefix)], api.ServiceMaintenanceCheckPrefix)
 	return hasPrefix || strings.EqualFold(id, api.NodeMaintenanceCheckID) || strings.EqualFold(id, api.SerfHealthCheckID)
 }

@@ -31,7 +31,7 @@ const (
 // resolves their tokens with Config.Authz for up to two seconds, and assumes that a token exists if that fails.
 // visible is called for registrations that may turn out not to be blocked.
 func (s *State) Blocked(ctx context.Context, visible func(api.Blocked) bool) []api.Blocked {
-	list, byToken := s.registry.blockedCandidates()
+	list, byToken := s.registry.listRejectedAndOthers()
 	hidden := func(b api.Blocked) bool { return !visible(b) }
 	list = slices.DeleteFunc(list, hidden)
 	for token, candidates := range byToken {
@@ -69,9 +69,9 @@ func (s *State) Blocked(ctx context.Context, visible func(api.Blocked) bool) []a
 	return list
 }
 
-// blockedCandidates returns the registrations whose last write was rejected, and the others by their token. The agent
+// listRejectedAndOthers returns the registrations whose last write was rejected, and the others by their token. The agent
 // token is listed once, for the node. It locks mu.
-func (r *registry) blockedCandidates() (rejected []api.Blocked, byToken map[string][]api.Blocked) {
+func (r *registry) listRejectedAndOthers() (rejected []api.Blocked, byToken map[string][]api.Blocked) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	rejected, byToken = []api.Blocked{}, map[string][]api.Blocked{}

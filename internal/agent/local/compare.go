@@ -13,9 +13,10 @@ import (
 	"github.com/ctl-sh/ctl/internal/api"
 )
 
-// compareWithCatalog returns this node's services and checks in the catalog, and whether each matches the local state.
-// It omits those that the leader registers for this node.
-func (r *registry) compareWithCatalog(catalog *Remote) map[syncstate.Key]bool {
+// adoptAndCompareCatalog returns this node's services and checks in the catalog, and whether each matches the local
+// state. It omits those that the leader registers for this node. It first adopts the fields that the catalog owns and,
+// on the first call, the status of checks that have not run yet.
+func (r *registry) adoptAndCompareCatalog(catalog *Remote) map[syncstate.Key]bool {
 	if !r.hasCompared {
 		r.hasCompared = true
 		for _, remote := range catalog.Checks {
@@ -23,7 +24,7 @@ func (r *registry) compareWithCatalog(catalog *Remote) map[syncstate.Key]bool {
 				c.adoptCatalogStatus(remote)
 			}
 		}
-		r.updateAliases()
+		r.recomputeAliasStatuses()
 	}
 	same := make(map[syncstate.Key]bool, 1+len(catalog.Services)+len(catalog.Checks))
 	if catalog.Node != nil {
@@ -61,7 +62,7 @@ func (c *checkState) adoptCatalogStatus(remote *Check) {
 	if remote.ServiceName != c.row.ServiceName {
 		return // it was read with the agent's token, and is not for the owner of c
 	}
-	if !c.awaitsResult() {
+	if !c.awaitsFirstResult() {
 		return
 	}
 	row := *c.row
@@ -70,8 +71,8 @@ func (c *checkState) adoptCatalogStatus(remote *Check) {
 	c.updateCriticalSince(time.Now())
 }
 
-// awaitsResult reports whether the status of c is only a placeholder until its first run.
-func (c *checkState) awaitsResult() bool {
+// awaitsFirstResult reports whether the status of c is only a placeholder until its first run.
+func (c *checkState) awaitsFirstResult() bool {
 	return !c.reported && c.def != nil && c.def.Status == "" && c.def.Kind() != checks.TTL
 }
 

@@ -57,7 +57,7 @@ func (r *registry) applyProxyDefaults(i *instance) {
 	if i.awaitsDefaults = known == nil || slices.ContainsFunc(i.defaultsServiceNames(), unknown); i.awaitsDefaults {
 		return
 	}
-	proxy := i.mergeProxyDefaults(known)
+	proxy := i.proxyMergedWithDefaults(known)
 	if proxy != nil {
 		i.centralUpstreams = upstreamNames(proxy, true)
 	}
@@ -71,8 +71,8 @@ func (r *registry) applyProxyDefaults(i *instance) {
 	}
 }
 
-// mergeProxyDefaults returns the registered proxy settings merged with config entries, or nil if there are none.
-func (i *instance) mergeProxyDefaults(source proxydefaults.Source) *Proxy {
+// proxyMergedWithDefaults returns the registered proxy settings merged with config entries, or nil if there are none.
+func (i *instance) proxyMergedWithDefaults(source proxydefaults.Source) *Proxy {
 	merged := &Proxy{}
 	registered, err := json.Marshal(i.registeredProxy)
 	if err == nil {
@@ -87,10 +87,10 @@ func (i *instance) mergeProxyDefaults(source proxydefaults.Source) *Proxy {
 	return merged
 }
 
-// putProxy adds an instance to the proxies if it is one.
-func (r *registry) putProxy(i *instance) {
+// updateProxyIndex adds an instance to the proxies if it is one.
+func (r *registry) updateProxyIndex(i *instance) {
 	if !i.isProxy() {
-		r.dropProxy(i.row.ID)
+		r.removeFromProxyIndex(i.row.ID)
 		return
 	}
 	old := r.proxies[i.row.ID]
@@ -101,8 +101,8 @@ func (r *registry) putProxy(i *instance) {
 	r.publishProxies()
 }
 
-// dropProxy removes an instance from the proxies if it is one.
-func (r *registry) dropProxy(id string) {
+// removeFromProxyIndex removes an instance from the proxies if it is one.
+func (r *registry) removeFromProxyIndex(id string) {
 	if old := r.proxies[id]; old != nil {
 		delete(r.proxies, id)
 		r.defaults.pruneUnneeded(old.token, r.proxies)
@@ -212,9 +212,9 @@ func (s *State) SetDefaults(token string, services []string, entries *proxydefau
 		if i.token != token || !all && !slices.ContainsFunc(i.defaultsServiceNames(), func(name string) bool { return changed[name] }) {
 			continue
 		}
-		old, waited, exposed, added := i.row, i.awaitsDefaults, i.exposedTarget(), i.centralUpstreams
+		old, waited, exposed, added := i.row, i.awaitsDefaults, i.serviceWithExposedChecks(), i.centralUpstreams
 		r.applyProxyDefaults(i)
-		r.updateExposed(exposed, i.exposedTarget())
+		r.updateExposedCheckPorts(exposed, i.serviceWithExposedChecks())
 		if i.row != old || waited && !i.awaitsDefaults && r.sync.State(serviceKey(id)).Pending() {
 			r.sync.Change(serviceKey(id))
 		}

@@ -147,14 +147,14 @@ const (
 // Validate sets the defaults and returns the first error as BadRequest. The validation order and the messages are those
 // that clients expect.
 func (d *ServiceDefinition) Validate() error {
-	err := d.validate()
+	err := d.normalizeAndValidate()
 	if err != nil && failure.KindOf(err) == failure.Internal {
 		err = failure.Wrap(failure.BadRequest, err)
 	}
 	return err
 }
 
-func (d *ServiceDefinition) validate() error {
+func (d *ServiceDefinition) normalizeAndValidate() error {
 	if d.Name == "" {
 		return errors.New(failure.TextMissingService) //nolint:staticcheck // Consul's text
 	}
@@ -183,7 +183,7 @@ func (d *ServiceDefinition) validate() error {
 		return err
 	}
 	if d.sidecar = d.newSidecar(); d.sidecar != nil {
-		return d.sidecar.validate()
+		return d.sidecar.normalizeAndValidate()
 	}
 	return nil
 }
@@ -304,7 +304,7 @@ func (d *ServiceDefinition) validateChecks() error {
 		if id := c.EffectiveID(); id != "" && seen[id] {
 			return fmt.Errorf("Invalid check: the id %q is used twice", id) //nolint:staticcheck // Consul's text
 		}
-		if isReservedCheck(c.EffectiveID()) {
+		if isReservedCheckID(c.EffectiveID()) {
 			return errReservedCheck(c.EffectiveID())
 		}
 		seen[c.EffectiveID()] = true
@@ -404,7 +404,7 @@ func ValidateCheck(d *checks.Definition) error {
 	if strings.Contains(d.ID, "\x00") {
 		return failure.New(failure.BadRequest, "Invalid check: the id contains a NUL character")
 	}
-	if isReservedCheck(d.ID) {
+	if isReservedCheckID(d.ID) {
 		return errReservedCheck(d.ID)
 	}
 	return nil

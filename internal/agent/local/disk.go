@@ -32,7 +32,7 @@ const (
 	keyTTL     = "t"
 )
 
-// savedService is a service on disk. Untold is true if the catalog has not acknowledged it.
+// savedService is a service on disk. PendingSync is true if the catalog has not acknowledged it.
 type savedService struct {
 	Token       string
 	Service     *Service
@@ -42,7 +42,7 @@ type savedService struct {
 	LocallyRegisteredAsSidecar bool `json:",omitempty"`
 }
 
-// savedCheck is a check on disk. Untold has the same meaning as in savedService.
+// savedCheck is a check on disk. PendingSync has the same meaning as in savedService.
 type savedCheck struct {
 	Check       *Check
 	ChkType     *checks.Definition
@@ -79,7 +79,7 @@ type journalFile interface {
 
 var errNotLoaded = errors.New("the registrations in the data directory have not been loaded yet")
 
-// appendRecords atomically appends changes to the journal. They are durable once syncUpTo has returned for the mark.
+// appendRecords atomically appends changes to the journal. They are durable once fsyncUpTo has returned for the mark.
 func (d *diskStore) appendRecords(records []journal.Record) (journal.Mark, error) {
 	switch {
 	case d.dir == "" || len(records) == 0:
@@ -90,11 +90,11 @@ func (d *diskStore) appendRecords(records []journal.Record) (journal.Mark, error
 	return d.file.Append(records...)
 }
 
-// syncUpTo returns when all data before the mark is durable. If onApplied is not nil, syncUpTo calls it during the
+// fsyncUpTo returns when all data before the mark is durable. If onApplied is not nil, fsyncUpTo calls it during the
 // fsync, and also waits for it. If other goroutines are already waiting for an fsync, it calls onApplied after the
 // fsync instead, and only on success. All goroutines then continue at the same time, and their changes reach the
 // catalog in one request.
-func (d *diskStore) syncUpTo(m journal.Mark, onApplied func()) error {
+func (d *diskStore) fsyncUpTo(m journal.Mark, onApplied func()) error {
 	if onApplied == nil {
 		onApplied = func() {}
 	}
@@ -127,12 +127,12 @@ func (d *diskStore) close() error {
 	return d.file.Close()
 }
 
-func encodeRecord(kind, id string, v any) (journal.Record, error) {
+func encodeRecord(keyPrefix, id string, v any) (journal.Record, error) {
 	b, err := json.Marshal(v)
 	if err != nil {
 		return journal.Record{}, fmt.Errorf("keep %s: %w", id, err)
 	}
-	return journal.Record{Key: kind + id, Value: b}, nil
+	return journal.Record{Key: keyPrefix + id, Value: b}, nil
 }
 
 func (i *instance) toRecord() (journal.Record, error) {
@@ -199,9 +199,9 @@ func (r *registry) deletionRecords(all selection) (records []journal.Record) {
 	return records
 }
 
-// updatePendingFlags returns copies of the registrations that are pending on disk but not in memory, or the reverse,
+// flipOutdatedPendingFlags returns copies of the registrations that are pending on disk but not in memory, or the reverse,
 // and marks them as written. It locks mu.
-func (r *registry) updatePendingFlags() (services []instance, checkList []checkState) {
+func (r *registry) flipOutdatedPendingFlags() (services []instance, checkList []checkState) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.persistedPending = false
@@ -222,10 +222,10 @@ func (r *registry) updatePendingFlags() (services []instance, checkList []checkS
 	return services, checkList
 }
 
-// ttlResultToSave returns the record for a TTL check's last result, or nil. An unchanged result is only rewritten after
+// takeTTLResultToSave returns the record for a TTL check's last result, or nil. An unchanged result is only rewritten after
 // half the TTL, and is valid on disk for that much longer, so that thousands of passing checks cause few writes. It
 // locks mu.
-func (r *registry) ttlResultToSave(id string, changed bool, now time.Time) *savedTTL {
+func (r *registry) takeTTLResultToSave(id string, changed bool, now time.Time) *savedTTL {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	c := r.checks[id]

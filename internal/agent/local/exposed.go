@@ -50,13 +50,13 @@ func (e *exposedPorts) assignPort(c *checkState) {
 		return
 	}
 	e.taken[port] = true
-	c.setExposed(port, net.JoinHostPort(address, strconv.Itoa(port)))
+	c.setExposedPort(port, net.JoinHostPort(address, strconv.Itoa(port)))
 }
 
 // releasePort frees a check's port for reuse.
 func (e *exposedPorts) releasePort(c *checkState) {
 	delete(e.taken, c.row.ExposedPort)
-	c.setExposed(0, "")
+	c.setExposedPort(0, "")
 }
 
 // lowestFreePort returns the lowest free port, or 0 if there is none.
@@ -69,7 +69,7 @@ func (e *exposedPorts) lowestFreePort() int {
 	return 0
 }
 
-func (c *checkState) setExposed(port int, address string) {
+func (c *checkState) setExposedPort(port int, address string) {
 	if c.row.ExposedPort != port {
 		row := *c.row
 		row.ExposedPort, c.row = port, &row
@@ -80,7 +80,7 @@ func (c *checkState) setExposed(port int, address string) {
 // runnerDefinition returns the definition that the runner receives: with the proxy's port, if the check has one, and
 // with the client's token, if it is an alias.
 func (c *checkState) runnerDefinition() *checks.Definition {
-	if c.def.AliasNode == "" || !c.belongsToClient() {
+	if c.def.AliasNode == "" || !c.usesClientToken() {
 		return c.def.WithProxyAddress(c.exposedAt)
 	}
 	d := *c.def
@@ -94,7 +94,7 @@ func ExposedChecks(s *State, proxy string) []ExposePath {
 	r := s.registry
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	service := r.services[proxy].exposedTarget()
+	service := r.services[proxy].serviceWithExposedChecks()
 	var list []ExposePath
 	for _, c := range r.checksByService[service.id] {
 		if c.row.ServiceName == service.name && c.row.ExposedPort > 0 {
@@ -110,17 +110,17 @@ func ExposedChecks(s *State, proxy string) []ExposePath {
 	return list
 }
 
-// exposedTarget returns the service whose checks the instance exposes, or the zero value. i may be nil.
-func (i *instance) exposedTarget() exposedService {
+// serviceWithExposedChecks returns the service whose checks the instance exposes, or the zero value. i may be nil.
+func (i *instance) serviceWithExposedChecks() exposedService {
 	if i == nil || i.row.Kind != api.KindConnectProxy || i.row.Proxy == nil || !i.row.Proxy.Expose.Checks {
 		return exposedService{}
 	}
 	return exposedService{id: i.row.Proxy.DestinationServiceID, name: i.destinationService()}
 }
 
-// updateExposed assigns or releases the ports of the services' checks after a change to a proxy that exposes them or
+// updateExposedCheckPorts assigns or releases the ports of the services' checks after a change to a proxy that exposes them or
 // did before. IDs may be "". If several proxies expose a service's checks, the one with the lowest ID is used.
-func (r *registry) updateExposed(services ...exposedService) {
+func (r *registry) updateExposedCheckPorts(services ...exposedService) {
 	for _, service := range services {
 		if service.id == "" {
 			continue
@@ -128,7 +128,7 @@ func (r *registry) updateExposed(services ...exposedService) {
 		delete(r.exposure.addresses, service)
 		first := ""
 		for id, i := range r.proxies {
-			if i.exposedTarget() == service && (first == "" || id < first) {
+			if i.serviceWithExposedChecks() == service && (first == "" || id < first) {
 				first = id
 				r.exposure.addresses[service] = cmp.Or(i.row.Address, loopback)
 			}

@@ -87,7 +87,7 @@ func (l *loader) loadAll() (orphans []journal.Record) {
 		}
 	}
 	l.registry.persistedPending = true // some registrations may be pending
-	l.registry.updateAliases()
+	l.registry.recomputeAliasStatuses()
 	return orphans
 }
 
@@ -121,7 +121,7 @@ func (l *loader) loadCheck(id string) bool {
 		l.disk.log.Warn("a stored check is skipped: it runs a program, which is no longer allowed", logging.KeyCheck, id)
 		return true
 	}
-	if k.ChkType != nil && isReservedCheck(id) { // earlier versions accepted it in a service definition
+	if k.ChkType != nil && isReservedCheckID(id) { // earlier versions accepted it in a service definition
 		l.disk.log.Warn("a stored check is deleted: its ID is reserved", logging.KeyCheck, id)
 		return false
 	}
@@ -140,7 +140,7 @@ func (l *loader) loadCheck(id string) bool {
 			l.restoreTTLResult(c)
 		}
 	}
-	l.registry.putCheck(id, c)
+	l.registry.putAndStartCheck(id, c)
 	if !k.PendingSync {
 		l.registry.sync.Restore(checkKey(id))
 	}
@@ -163,7 +163,7 @@ func (l *loader) restoreTTLResult(c *checkState) {
 	}
 }
 
-// logUnreadable logs a registration that cannot be decoded. key is the log attribute of id.
-func (l *loader) logUnreadable(key, id string, err error) {
-	l.disk.log.Warn("a stored registration cannot be read and is skipped", logging.KeyFile, l.disk.journalPath(), key, id, logging.KeyError, err)
+// logUnreadable logs a registration that cannot be decoded. logAttr is the log attribute of id.
+func (l *loader) logUnreadable(logAttr, id string, err error) {
+	l.disk.log.Warn("a stored registration cannot be read and is skipped", logging.KeyFile, l.disk.journalPath(), logAttr, id, logging.KeyError, err)
 }

@@ -189,7 +189,7 @@ func (s *State) ChecksOf(serviceID string) []*Check {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	list := []*Check{}
-	for _, c := range r.checksOf(serviceID) {
+	for _, c := range r.nodeAndServiceChecks(serviceID) {
 		list = append(list, c.row)
 	}
 	slices.SortFunc(list, func(a, b *Check) int { return strings.Compare(a.CheckID, b.CheckID) })
@@ -211,7 +211,7 @@ func (s *State) Run(ctx context.Context, ready func()) error {
 	ready()
 	tick := time.NewTicker(reapInterval)
 	defer tick.Stop()
-	defer s.registry.stopTimers()
+	defer s.registry.cancelDeferredOutputSyncs()
 	for {
 		select {
 		case <-tick.C:
@@ -233,37 +233,37 @@ func (s *State) Close() error { return s.disk.close() }
 // UpdateTTL sets the result of a TTL check. It fails with NotFound if there is no such check, and
 // with Invalid if the check has no TTL.
 func (s *State) UpdateTTL(id, status, output string) error {
-	changed, err := s.reportTTL(id, status, output)
+	changed, err := s.authorizeAndReportTTL(id, status, output)
 	if err != nil {
 		return err
 	}
-	s.saveTTL(id, changed)
+	s.saveTTLResult(id, changed)
 	return nil
 }
 
-// reportTTL authorizes and sets the result of a TTL check, and reports whether it is a new one.
-func (s *State) reportTTL(id, status, output string) (changed bool, err error) {
+// authorizeAndReportTTL authorizes and sets the result of a TTL check, and reports whether it is a new one.
+func (s *State) authorizeAndReportTTL(id, status, output string) (changed bool, err error) {
 	s.writeMu.Lock()
 	defer s.writeMu.Unlock()
 	row := s.Check(id)
 	if row == nil {
 		return false, errUnknownCheck(id)
 	}
-	if err := s.requireWrite(row.ServiceName); err != nil {
+	if err := s.requireServiceOrNodeWrite(row.ServiceName); err != nil {
 		return false, err
 	}
 	return row.Status != status || row.Output != output, s.registry.runner.Report(id, status, output)
 }
 
-// saveTTL writes a TTL check's last result to disk. It does not fsync: after a power failure the latest results may be
+// saveTTLResult writes a TTL check's last result to disk. It does not fsync: after a power failure the latest results may be
 // missing, until the service reports again.
-func (s *storage) saveTTL(id string, changed bool) {
+func (s *storage) saveTTLResult(id string, changed bool) {
 	if s.disk.file == nil {
 		return
 	}
 	s.writeMu.Lock()
 	var err error
-	if result := s.registry.ttlResultToSave(id, changed, time.Now()); result != nil {
+	if result := s.registry.takeTTLResultToSave(id, changed, time.Now()); result != nil {
 		var r journal.Record
 		if r, err = encodeRecord(keyTTL, id, result); err == nil {
 			_, err = s.disk.appendRecords([]journal.Record{r})

@@ -32,7 +32,7 @@ func (d *diskStore) migrateLegacyFiles(values map[string][]byte) error {
 	for _, kind := range []struct {
 		dir, key string
 		id       func(b []byte) (string, error)
-	}{{servicesDir, keyService, serviceIDOf}, {checksDir, keyCheck, checkIDOf}, {stateDir, keyTTL, ttlIDOf}} {
+	}{{servicesDir, keyService, decodeSavedServiceID}, {checksDir, keyCheck, decodeSavedCheckID}, {stateDir, keyTTL, decodeSavedTTLCheckID}} {
 		err := d.forEachLegacyFile(kind.dir, func(path string, b []byte) {
 			id, err := kind.id(b)
 			if err != nil || id == "" {
@@ -48,7 +48,7 @@ func (d *diskStore) migrateLegacyFiles(values map[string][]byte) error {
 	}
 	mark, err := d.appendRecords(records)
 	if err == nil {
-		err = d.syncUpTo(mark, nil)
+		err = d.fsyncUpTo(mark, nil)
 	}
 	if err != nil {
 		return err
@@ -68,19 +68,19 @@ func (d *diskStore) migrateLegacyFiles(values map[string][]byte) error {
 	return nil
 }
 
-func serviceIDOf(b []byte) (string, error) {
+func decodeSavedServiceID(b []byte) (string, error) {
 	var k struct{ Service struct{ ID string } }
 	err := json.Unmarshal(b, &k)
 	return k.Service.ID, err
 }
 
-func checkIDOf(b []byte) (string, error) {
+func decodeSavedCheckID(b []byte) (string, error) {
 	var k struct{ Check struct{ CheckID string } }
 	err := json.Unmarshal(b, &k)
 	return k.Check.CheckID, err
 }
 
-func ttlIDOf(b []byte) (string, error) {
+func decodeSavedTTLCheckID(b []byte) (string, error) {
 	var k savedTTL
 	err := json.Unmarshal(b, &k)
 	return k.CheckID, err

@@ -11,8 +11,9 @@ import (
 )
 
 // RegisterService registers a validated service with its checks. It replaces a service with the same ID. Existing
-// checks of that service remain unless replace is set; those that are registered again keep their status. If the name
-// changes, the checks of other clients are removed. If the definition has a sidecar, the same applies to the sidecar.
+// checks of that service remain unless replaceChecks is set; those that are registered again keep their status. If the
+// name changes, the checks of other clients are removed. If the definition has a sidecar, the same applies to the
+// sidecar.
 //
 // It returns when the registration is durable. Concurrent registrations share an fsync. If the write fails, nothing
 // changes. If only the fsync fails, the registration is active but may be missing after a restart, so RegisterService
@@ -21,19 +22,19 @@ import (
 // If onApplied is not nil, it is called once the registration is active: during the fsync or, if others are already
 // waiting for one, after it. The registration may be sent to the catalog then. After a power failure the data directory
 // is authoritative, and the next full sync corrects the catalog.
-func (s *State) RegisterService(d *ServiceDefinition, source Source, replace bool, onApplied func()) error {
+func (s *State) RegisterService(d *ServiceDefinition, source Source, replaceChecks bool, onApplied func()) error {
 	reg, err := s.newRegistration(d, source)
 	if err != nil {
 		return err
 	}
-	mark, err := s.addService(reg, d.sidecar, replace)
+	mark, err := s.journalAndPutService(reg, d.sidecar, replaceChecks)
 	if err != nil {
 		return err
 	}
 	if what := d.InvalidDNSLabel(); what != "" && reg.isNew {
 		s.log.Warn("a service cannot be found by DNS: "+what+" is not a valid DNS label", logging.KeyService, d.ID)
 	}
-	return s.disk.syncUpTo(mark, onApplied)
+	return s.disk.fsyncUpTo(mark, onApplied)
 }
 
 // registration is a service with its checks, before it is registered.
@@ -53,11 +54,11 @@ func (s *storage) newRegistration(d *ServiceDefinition, source Source) (*registr
 	return &registration{instance: i, checks: list, records: records}, err
 }
 
-// addService writes a service and its sidecar, which may be nil, to disk and to the registry.
-func (s *State) addService(reg *registration, sidecar *ServiceDefinition, replace bool) (journal.Mark, error) {
+// journalAndPutService writes a service and its sidecar, which may be nil, to disk and to the registry.
+func (s *State) journalAndPutService(reg *registration, sidecar *ServiceDefinition, replaceChecks bool) (journal.Mark, error) {
 	s.writeMu.Lock()
 	defer s.writeMu.Unlock()
-	all, err := s.planService(reg, sidecar, replace)
+	all, err := s.planServiceRegistration(reg, sidecar, replaceChecks)
 	if err != nil {
 		return 0, err
 	}
@@ -81,9 +82,9 @@ func (s *State) addService(reg *registration, sidecar *ServiceDefinition, replac
 	return mark, nil
 }
 
-// planService authorizes the registration of a service and its sidecar, which may be nil, and returns them with the
+// planServiceRegistration authorizes the registration of a service and its sidecar, which may be nil, and returns them with the
 // checks that they deregister. The caller holds writeMu.
-func (s *State) planService(reg *registration, sidecar *ServiceDefinition, replace bool) ([]*registration, error) {
+func (s *State) planServiceRegistration(reg *registration, sidecar *ServiceDefinition, replaceChecks bool) ([]*registration, error) {
 	r := s.registry
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -101,9 +102,9 @@ func (s *State) planService(reg *registration, sidecar *ServiceDefinition, repla
 	for _, reg := range all {
 		id := reg.instance.row.ID
 		reg.isNew = r.services[id] == nil
-		reg.replaced = r.foreignCheckIDs(reg.instance)
-		if replace {
-			reg.replaced = append(reg.replaced, r.replacedCheckIDs(id, reg.checks)...)
+		reg.replaced = r.uninheritableCheckIDs(reg.instance)
+		if replaceChecks {
+			reg.replaced = append(reg.replaced, r.obsoleteCheckIDs(id, reg.checks)...)
 		}
 	}
 	return all, nil
@@ -121,14 +122,14 @@ func (r *registry) putRegistrations(all []*registration) {
 	for _, reg := range all {
 		r.putService(reg.instance)
 		for id, c := range reg.checks {
-			r.putCheck(id, c)
+			r.putAndStartCheck(id, c)
 		}
 	}
-	r.updateAliases()
+	r.recomputeAliasStatuses()
 }
 
-// addCheck writes a check to disk and to the registry. The caller holds writeMu.
-func (s *storage) addCheck(id string, c *checkState) (journal.Mark, error) {
+// journalAndPutCheck writes a check to disk and to the registry. The caller holds writeMu.
+func (s *storage) journalAndPutCheck(id string, c *checkState) (journal.Mark, error) {
 	records, err := s.disk.registrationRecords(nil, map[string]*checkState{id: c})
 	if err != nil {
 		return 0, err
@@ -139,8 +140,8 @@ func (s *storage) addCheck(id string, c *checkState) (journal.Mark, error) {
 	}
 	s.registry.mu.Lock()
 	defer s.registry.mu.Unlock()
-	s.registry.putCheck(id, c)
-	s.registry.updateAliases()
+	s.registry.putAndStartCheck(id, c)
+	s.registry.recomputeAliasStatuses()
 	return mark, nil
 }
 
@@ -162,7 +163,7 @@ func (s *State) DeregisterCheck(id string, onApplied func()) error {
 		if r.checks[id] == nil {
 			return selection{}, errUnknownCheck(id)
 		}
-		return selection{checks: []string{id}}, s.requireWrite(r.checks[id].row.ServiceName)
+		return selection{checks: []string{id}}, s.requireServiceOrNodeWrite(r.checks[id].row.ServiceName)
 	}, onApplied)
 }
 
@@ -188,7 +189,7 @@ func (s *storage) deregisterSelection(find func(r *registry) (selection, error),
 	if err != nil {
 		return err
 	}
-	return s.disk.syncUpTo(mark, onApplied)
+	return s.disk.fsyncUpTo(mark, onApplied)
 }
 
 // RegisterCheck registers a validated check. It replaces a check with the same ID and keeps its status. It fails with
@@ -197,26 +198,26 @@ func (s *State) RegisterCheck(d *checks.Definition, source Source, onApplied fun
 	mark, err := func() (journal.Mark, error) {
 		s.writeMu.Lock()
 		defer s.writeMu.Unlock()
-		c, err := s.planCheck(d, source)
+		c, err := s.authorizeAndBuildCheck(d, source)
 		if err != nil {
 			return 0, err
 		}
-		return s.addCheck(d.ID, c)
+		return s.journalAndPutCheck(d.ID, c)
 	}()
 	if err != nil {
 		return err
 	}
-	return s.disk.syncUpTo(mark, onApplied)
+	return s.disk.fsyncUpTo(mark, onApplied)
 }
 
 // AuthorizeCheck returns the error with which RegisterCheck would reject a check now. It changes nothing.
 func (s *State) AuthorizeCheck(d *checks.Definition) error {
-	_, err := s.planCheck(d, FromAPI)
+	_, err := s.authorizeAndBuildCheck(d, FromAPI)
 	return err
 }
 
-// planCheck authorizes the registration of a check, and returns it. The result is valid while the caller holds writeMu.
-func (cl caller) planCheck(d *checks.Definition, source Source) (*checkState, error) {
+// authorizeAndBuildCheck authorizes the registration of a check, and returns it. The result is valid while the caller holds writeMu.
+func (cl caller) authorizeAndBuildCheck(d *checks.Definition, source Source) (*checkState, error) {
 	r := cl.reg
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -225,7 +226,7 @@ func (cl caller) planCheck(d *checks.Definition, source Source) (*checkState, er
 		service = i.row
 	}
 	c := r.newCheck(d.ID, d, service, source)
-	if err := cl.requireWrite(c.row.ServiceName); err != nil {
+	if err := cl.requireServiceOrNodeWrite(c.row.ServiceName); err != nil {
 		return nil, err
 	}
 	if d.ServiceID != "" && service == nil {
@@ -274,7 +275,7 @@ func (s *State) Reload(services []*ServiceDefinition, checkDefs []*checks.Defini
 		if d.sidecar != nil {
 			known[d.sidecar.ID] = true
 		}
-		for _, id := range d.allCheckIDs() {
+		for _, id := range d.checkIDsWithSidecar() {
 			defined[id] = true
 		}
 	}
@@ -348,7 +349,7 @@ func (s *State) setMaintenance(d *checks.Definition, on bool, onApplied func()) 
 			if r.checks[d.ID] != nil {
 				found.checks = []string{d.ID}
 			}
-			_, err = s.planMaintenance(d)
+			_, err = s.authorizeAndBuildMaintenanceCheck(d)
 			return found, err
 		}, onApplied)
 	}
@@ -356,22 +357,22 @@ func (s *State) setMaintenance(d *checks.Definition, on bool, onApplied func()) 
 		s.writeMu.Lock()
 		defer s.writeMu.Unlock()
 		s.registry.mu.Lock()
-		c, err := s.planMaintenance(d)
+		c, err := s.authorizeAndBuildMaintenanceCheck(d)
 		s.registry.mu.Unlock()
 		if err != nil || s.Check(d.ID) != nil {
 			return 0, err
 		}
-		return s.addCheck(d.ID, c)
+		return s.journalAndPutCheck(d.ID, c)
 	}()
 	if err != nil {
 		return err
 	}
-	return s.disk.syncUpTo(mark, onApplied)
+	return s.disk.fsyncUpTo(mark, onApplied)
 }
 
-// planMaintenance authorizes a change of maintenance mode, and returns the check that represents it. The caller holds
+// authorizeAndBuildMaintenanceCheck authorizes a change of maintenance mode, and returns the check that represents it. The caller holds
 // writeMu and registry.mu.
-func (cl caller) planMaintenance(d *checks.Definition) (*checkState, error) {
+func (cl caller) authorizeAndBuildMaintenanceCheck(d *checks.Definition) (*checkState, error) {
 	var service *Service
 	token := ""
 	if i := cl.reg.services[d.ServiceID]; i != nil {
@@ -382,5 +383,5 @@ func (cl caller) planMaintenance(d *checks.Definition) (*checkState, error) {
 	c := cl.reg.newCheck(d.ID, d, service, FromAPI)
 	c.def, c.token = nil, token
 	c.row.Type, c.row.Interval, c.row.Timeout = api.CheckTypeMaintenance, "", ""
-	return c, cl.requireWrite(c.row.ServiceName)
+	return c, cl.requireServiceOrNodeWrite(c.row.ServiceName)
 }

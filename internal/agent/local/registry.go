@@ -145,8 +145,8 @@ func (r *registry) newCheck(id string, def *checks.Definition, service *Service,
 func (r *registry) putService(i *instance) {
 	old := r.services[i.row.ID]
 	r.applyProxyDefaults(i)
-	r.putProxy(i)
-	r.updateExposed(old.exposedTarget(), i.exposedTarget())
+	r.updateProxyIndex(i)
+	r.updateExposedCheckPorts(old.serviceWithExposedChecks(), i.serviceWithExposedChecks())
 	renamed := old != nil && old.row.Service != i.row.Service
 	if old != nil && !renamed && old.row.EnableTagOverride && i.row.EnableTagOverride && slices.Equal(old.tags, i.tags) {
 		row := *i.row
@@ -168,7 +168,7 @@ func (r *registry) putService(i *instance) {
 		r.sync.Change(checkKey(id))
 	}
 	if renamed {
-		r.updateExposed(exposedService{id: i.row.ID, name: i.row.Service})
+		r.updateExposedCheckPorts(exposedService{id: i.row.ID, name: i.row.Service})
 	}
 }
 
@@ -180,9 +180,9 @@ func (r *registry) markReregistered(k syncstate.Key, source Source) {
 	}
 }
 
-// putCheck registers and starts a check. It replaces one with the same id, and keeps its status unless it belonged to
+// putAndStartCheck registers and starts a check. It replaces one with the same id, and keeps its status unless it belonged to
 // a service with another name.
-func (r *registry) putCheck(id string, c *checkState) {
+func (r *registry) putAndStartCheck(id string, c *checkState) {
 	old := r.checks[id]
 	if old != nil && old.row.ServiceName != c.row.ServiceName {
 		r.dropCheck(id)
@@ -192,7 +192,7 @@ func (r *registry) putCheck(id string, c *checkState) {
 		c.row.Status, c.row.Output, c.row.ExposedPort = old.row.Status, old.row.Output, old.row.ExposedPort
 		c.criticalSince, c.savedAt = old.criticalSince, old.savedAt
 		c.reported, c.outputBudgetUsedUntil = old.reported, old.outputBudgetUsedUntil
-		old.cancelDeferred()
+		old.cancelDeferredOutputSync()
 		if r.isLocalAlias(old) {
 			r.aliases.count--
 		}
@@ -247,8 +247,8 @@ func (r *registry) unindexCheck(id string) {
 func (r *registry) dropService(id string) {
 	i := r.services[id]
 	delete(r.services, id)
-	r.dropProxy(id)
-	r.updateExposed(i.exposedTarget())
+	r.removeFromProxyIndex(id)
+	r.updateExposedCheckPorts(i.serviceWithExposedChecks())
 	for checkID := range r.checksByService[id] {
 		r.dropCheck(checkID)
 	}
@@ -258,7 +258,7 @@ func (r *registry) dropService(id string) {
 // dropCheck stops and deregisters an existing check.
 func (r *registry) dropCheck(id string) {
 	c := r.checks[id]
-	c.cancelDeferred()
+	c.cancelDeferredOutputSync()
 	if r.isLocalAlias(c) {
 		r.aliases.count--
 	}
@@ -280,12 +280,12 @@ func (r *registry) dropSelection(all selection) {
 			r.dropCheck(id)
 		}
 	}
-	r.updateAliases()
+	r.recomputeAliasStatuses()
 }
 
-// checksOf yields the checks that determine the health of an instance: those of the node and,
+// nodeAndServiceChecks yields the checks that determine the health of an instance: those of the node and,
 // unless serviceID is "", those of the service.
-func (r *registry) checksOf(serviceID string) iter.Seq2[string, *checkState] {
+func (r *registry) nodeAndServiceChecks(serviceID string) iter.Seq2[string, *checkState] {
 	return func(yield func(string, *checkState) bool) {
 		for id, c := range r.checksByService[""] {
 			if !yield(id, c) {
@@ -303,8 +303,8 @@ func (r *registry) checksOf(serviceID string) iter.Seq2[string, *checkState] {
 	}
 }
 
-// replacedCheckIDs returns the IDs of a service's checks that are not in keepChecks, except its maintenance check.
-func (r *registry) replacedCheckIDs(serviceID string, keepChecks map[string]*checkState) (ids []string) {
+// obsoleteCheckIDs returns the IDs of a service's checks that are not in keepChecks, except its maintenance check.
+func (r *registry) obsoleteCheckIDs(serviceID string, keepChecks map[string]*checkState) (ids []string) {
 	for id, c := range r.checksByService[serviceID] {
 		if _, keep := keepChecks[id]; !keep && c.def != nil {
 			ids = append(ids, id)
@@ -314,14 +314,14 @@ func (r *registry) replacedCheckIDs(serviceID string, keepChecks map[string]*che
 	return ids
 }
 
-// foreignCheckIDs returns the IDs of the checks that i must not inherit, because it replaces a service with another
+// uninheritableCheckIDs returns the IDs of the checks that i must not inherit, because it replaces a service with another
 // name and they were registered with another token. Their owner was never authorized for the new service.
-func (r *registry) foreignCheckIDs(i *instance) (ids []string) {
+func (r *registry) uninheritableCheckIDs(i *instance) (ids []string) {
 	if old := r.services[i.row.ID]; old == nil || old.row.Service == i.row.Service {
 		return nil
 	}
 	for id, c := range r.checksByService[i.row.ID] {
-		if c.belongsToClient() && c.token != i.token {
+		if c.usesClientToken() && c.token != i.token {
 			ids = append(ids, id)
 		}
 	}

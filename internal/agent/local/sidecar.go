@@ -75,8 +75,8 @@ func (d *ServiceDefinition) withSidecarPortAndChecks(port int) *ServiceDefinitio
 	return &s
 }
 
-// allCheckIDs returns the check IDs of a validated definition and its sidecar.
-func (d *ServiceDefinition) allCheckIDs() []string {
+// checkIDsWithSidecar returns the check IDs of a validated definition and its sidecar.
+func (d *ServiceDefinition) checkIDsWithSidecar() []string {
 	ids := d.CheckIDs()
 	if d.sidecar != nil {
 		ids = append(ids, d.sidecar.withSidecarPortAndChecks(1).CheckIDs()...) // they do not depend on the port
@@ -86,7 +86,7 @@ func (d *ServiceDefinition) allCheckIDs() []string {
 
 // planSidecar returns the authorized registration of a sidecar with its port. The caller holds writeMu and registry.mu.
 func (s *State) planSidecar(d *ServiceDefinition, source Source) (*registration, error) {
-	port, noPort := s.registry.sidecarPort(d)
+	port, noPort := s.registry.chooseSidecarPort(d)
 	reg, err := s.newRegistration(d.withSidecarPortAndChecks(port), source)
 	if err != nil {
 		return nil, err
@@ -109,9 +109,9 @@ func (s *State) planSidecar(d *ServiceDefinition, source Source) (*registration,
 	return reg, nil
 }
 
-// sidecarPort returns the port for a sidecar: the one in the definition, the one it already has, or the lowest free one
+// chooseSidecarPort returns the port for a sidecar: the one in the definition, the one it already has, or the lowest free one
 // in the range.
-func (r *registry) sidecarPort(d *ServiceDefinition) (int, error) {
+func (r *registry) chooseSidecarPort(d *ServiceDefinition) (int, error) {
 	if d.Port != 0 || d.SocketPath != "" {
 		return d.Port, nil
 	}

@@ -15,13 +15,13 @@ import (
 func (r *registry) Update(id, status, output string) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.setStatus(id, status, output) {
-		r.updateAliases()
+	if r.setCheckStatus(id, status, output) {
+		r.recomputeAliasStatuses()
 	}
 }
 
-// setStatus sets the status and output of a check, and reports whether they must be synced to the catalog immediately.
-func (r *registry) setStatus(id, status, output string) bool {
+// setCheckStatus sets the status and output of a check, and reports whether they must be synced to the catalog immediately.
+func (r *registry) setCheckStatus(id, status, output string) bool {
 	c := r.checks[id]
 	if c == nil {
 		return false
@@ -41,12 +41,12 @@ func (r *registry) setStatus(id, status, output string) bool {
 	c.updateCriticalSince(now)
 	if row.Status == old.Status && r.cfg.CheckUpdateInterval > 0 {
 		if !r.canSyncOutputNow(c, old.Output, now) {
-			r.deferOutput(id, c)
+			r.scheduleOutputSync(id, c)
 			return false
 		}
 		c.outputBudgetUsedUntil = maxTime(c.outputBudgetUsedUntil, now).Add(r.cfg.CheckUpdateInterval)
 	}
-	c.cancelDeferred()
+	c.cancelDeferredOutputSync()
 	r.sync.Change(checkKey(id))
 	return true
 }
@@ -71,7 +71,7 @@ func (c *checkState) updateCriticalSince(now time.Time) {
 	}
 }
 
-func (c *checkState) cancelDeferred() {
+func (c *checkState) cancelDeferredOutputSync() {
 	if c.deferTimer != nil {
 		c.deferTimer.Stop()
 		c.deferTimer = nil
@@ -91,13 +91,13 @@ const (
 
 // canSyncOutputNow reports whether a new output can be synced immediately. Within the limits, that applies to a check's
 // first output and to the outputs of a check that is not passing, which give the reason for a failure.
-func (r *registry) canSyncOutputNow(c *checkState, old string, now time.Time) bool {
+func (r *registry) canSyncOutputNow(c *checkState, oldOutput string, now time.Time) bool {
 	burst := outputBurst
 	switch {
-	case old == "":
+	case oldOutput == "":
 	case c.row.Status == api.Passing:
 		return false
-	case onlyNumbersDiffer(old, c.row.Output):
+	case onlyNumbersDiffer(oldOutput, c.row.Output):
 		burst = numbersBurst
 	}
 	return c.outputBudgetUsedUntil.Sub(now) <= time.Duration(burst-1)*r.cfg.CheckUpdateInterval
@@ -138,8 +138,8 @@ func maxTime(a, b time.Time) time.Time {
 	return b
 }
 
-// deferOutput syncs a new output later.
-func (r *registry) deferOutput(id string, c *checkState) {
+// scheduleOutputSync syncs a new output later.
+func (r *registry) scheduleOutputSync(id string, c *checkState) {
 	if c.deferTimer != nil || r.sync.State(checkKey(id)).Pending() {
 		return // that sync will include the newest output
 	}
@@ -151,17 +151,17 @@ func (r *registry) deferOutput(id string, c *checkState) {
 			c.deferTimer = nil
 			c.outputBudgetUsedUntil = maxTime(c.outputBudgetUsedUntil, time.Now().Add(numbersBurst*r.cfg.CheckUpdateInterval))
 			r.sync.Change(checkKey(id))
-			r.updateAliases()
+			r.recomputeAliasStatuses()
 		}
 	})
 }
 
-// stopTimers cancels the deferred syncs. It locks mu.
-func (r *registry) stopTimers() {
+// cancelDeferredOutputSyncs cancels the deferred syncs. It locks mu.
+func (r *registry) cancelDeferredOutputSyncs() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for _, c := range r.checks {
-		c.cancelDeferred()
+		c.cancelDeferredOutputSync()
 	}
 }
 

@@ -89,7 +89,7 @@ func (s *State) Pending() []Item { return s.pendingItems(true) }
 // acknowledged before, because others may have removed them since, and their checks until these have a result.
 func (s *State) PendingUncompared() []Item { return s.pendingItems(false) }
 
-func (s *State) pendingItems(compared bool) []Item {
+func (s *State) pendingItems(catalogCompared bool) []Item {
 	r := s.registry
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -98,7 +98,7 @@ func (s *State) pendingItems(compared bool) []Item {
 	service := map[string]int{} // index in items by id
 	for _, e := range pending {
 		item := Item{Token: e.Token, entries: []syncstate.Entry{e}}
-		maybeRemoved := !compared && e.State.Acknowledged()
+		maybeRemoved := !catalogCompared && e.State.Acknowledged()
 		switch {
 		case e.State == syncstate.Deleted && e.Kind == syncstate.Service:
 			item.DeletedService = e.ID
@@ -115,7 +115,7 @@ func (s *State) pendingItems(compared bool) []Item {
 			service[e.ID] = len(items)
 		default:
 			c := r.checks[e.ID]
-			if i := r.services[c.row.ServiceID]; i != nil && i.awaitsDefaults || maybeRemoved && c.awaitsResult() {
+			if i := r.services[c.row.ServiceID]; i != nil && i.awaitsDefaults || maybeRemoved && c.awaitsFirstResult() {
 				continue
 			}
 			if n, ok := service[c.row.ServiceID]; ok && items[n].Token == c.token {
@@ -215,7 +215,7 @@ func (s *State) Compare(catalog *Remote) {
 		}
 		r.dropSelection(removed)
 	}
-	r.sync.Compare(r.compareWithCatalog(catalog))
+	r.sync.Compare(r.adoptAndCompareCatalog(catalog))
 }
 
 func (s *storage) logRemoved(removed selection) {
@@ -252,7 +252,7 @@ func (s *State) PersistPending() error {
 	s.registry.mu.Lock()
 	s.registry.persistedPending = true
 	s.registry.mu.Unlock()
-	return s.persistSync()
+	return s.persistPendingFlags()
 }
 
 // PersistAcknowledged updates the registrations on disk that are marked as pending but have been
@@ -264,16 +264,16 @@ func (s *State) PersistAcknowledged() error {
 	if !pending {
 		return nil
 	}
-	return s.persistSync()
+	return s.persistPendingFlags()
 }
 
-// persistSync rewrites the registrations whose pending flag on disk is outdated.
-func (s *storage) persistSync() error {
+// persistPendingFlags rewrites the registrations whose pending flag on disk is outdated.
+func (s *storage) persistPendingFlags() error {
 	mark, err := func() (journal.Mark, error) {
 		s.writeMu.Lock()
 		defer s.writeMu.Unlock()
 		var records []journal.Record
-		services, list := s.registry.updatePendingFlags()
+		services, list := s.registry.flipOutdatedPendingFlags()
 		for _, i := range services {
 			r, err := i.toRecord()
 			if err != nil {
@@ -293,5 +293,5 @@ func (s *storage) persistSync() error {
 	if err != nil {
 		return err
 	}
-	return s.disk.syncUpTo(mark, nil)
+	return s.disk.fsyncUpTo(mark, nil)
 }

@@ -46,7 +46,7 @@ type seriesCache[T any] struct {
 	byKey map[string]T
 }
 
-func (b *seriesCache[T]) lookupSeries(key []string, labels []gometrics.Label) T {
+func (b *seriesCache[T]) getOrCreateSeries(key []string, labels []gometrics.Label) T {
 	var buf [256]byte
 	k := appendKey(buf[:0], key, labels)
 	b.mu.RLock()
@@ -75,7 +75,7 @@ func (b *seriesCache[T]) addSeries(k string, key []string, labels []gometrics.La
 	for i, l := range labels {
 		converted[i] = Label(l)
 	}
-	s, err := b.m.lookupSeries(name, b.kind, converted)
+	s, err := b.m.getOrCreateSeries(name, b.kind, converted)
 	if err != nil {
 		b.m.dropped.Inc()
 		s = &b.m.discard
@@ -109,19 +109,23 @@ func joinKey(key []string) string {
 const maxNameBytes = 200
 
 // SetGauge implements the sink of go-metrics, like the following methods.
-func (b *bridge) SetGauge(key []string, v float32) { b.gauges.lookupSeries(key, nil).Set(float64(v)) }
+func (b *bridge) SetGauge(key []string, v float32) {
+	b.gauges.getOrCreateSeries(key, nil).Set(float64(v))
+}
 
 // SetGaugeWithLabels implements the sink.
 func (b *bridge) SetGaugeWithLabels(key []string, v float32, l []gometrics.Label) {
-	b.gauges.lookupSeries(key, l).Set(float64(v))
+	b.gauges.getOrCreateSeries(key, l).Set(float64(v))
 }
 
 // SetPrecisionGauge implements the sink.
-func (b *bridge) SetPrecisionGauge(key []string, v float64) { b.gauges.lookupSeries(key, nil).Set(v) }
+func (b *bridge) SetPrecisionGauge(key []string, v float64) {
+	b.gauges.getOrCreateSeries(key, nil).Set(v)
+}
 
 // SetPrecisionGaugeWithLabels implements the sink.
 func (b *bridge) SetPrecisionGaugeWithLabels(key []string, v float64, l []gometrics.Label) {
-	b.gauges.lookupSeries(key, l).Set(v)
+	b.gauges.getOrCreateSeries(key, l).Set(v)
 }
 
 // EmitKey implements the sink. No library in use calls it.
@@ -129,20 +133,20 @@ func (b *bridge) EmitKey([]string, float32) {}
 
 // IncrCounter implements the sink.
 func (b *bridge) IncrCounter(key []string, v float32) {
-	b.counters.lookupSeries(key, nil).Add(float64(v))
+	b.counters.getOrCreateSeries(key, nil).Add(float64(v))
 }
 
 // IncrCounterWithLabels implements the sink.
 func (b *bridge) IncrCounterWithLabels(key []string, v float32, l []gometrics.Label) {
-	b.counters.lookupSeries(key, l).Add(float64(v))
+	b.counters.getOrCreateSeries(key, l).Add(float64(v))
 }
 
 // AddSample implements the sink.
 func (b *bridge) AddSample(key []string, v float32) {
-	b.samples.lookupSeries(key, nil).Observe(float64(v))
+	b.samples.getOrCreateSeries(key, nil).Observe(float64(v))
 }
 
 // AddSampleWithLabels implements the sink.
 func (b *bridge) AddSampleWithLabels(key []string, v float32, l []gometrics.Label) {
-	b.samples.lookupSeries(key, l).Observe(float64(v))
+	b.samples.getOrCreateSeries(key, l).Observe(float64(v))
 }

@@ -125,16 +125,16 @@ func (m *Metrics) SetFilter(f Filter) { m.filter.Store(&f) }
 // Run rotates the intervals and records the runtime metrics until ctx is done, then returns nil. Without Run, recording
 // and the Prometheus format work, but the JSON always describes the first interval.
 func (m *Metrics) Run(ctx context.Context, ready func()) error {
-	m.collectRuntime()
+	m.recordGoRuntimeStats()
 	ready()
 	for {
-		t := time.NewTimer(time.Until(m.nextTick()))
+		t := time.NewTimer(time.Until(m.currentIntervalEnd()))
 		select {
 		case <-ctx.Done():
 			t.Stop()
 			return nil
 		case now := <-t.C:
-			m.collectRuntime()
+			m.recordGoRuntimeStats()
 			m.rotateInterval(now)
 			m.sendToSinks(ctx)
 		}
@@ -148,11 +148,11 @@ func (m *Metrics) sendToSinks(ctx context.Context) {
 		if s.Protocol == DogStatsD {
 			host = ""
 		}
-		s.sendSnapshot(ctx, m.snapshotWithHost(host))
+		s.sendAndLogFailure(ctx, m.snapshotWithHost(host))
 	}
 }
 
-func (m *Metrics) nextTick() time.Time {
+func (m *Metrics) currentIntervalEnd() time.Time {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return m.intervalStart.Add(Interval)
@@ -186,29 +186,29 @@ func (s *series) rotateInterval(next uint32) {
 // once and keep it. It panics if the table has the name with another kind, which is a bug. A name
 // that is not in the table is exported without help.
 func (m *Metrics) Counter(name string, labels ...Label) *Counter {
-	return m.mustLookupSeries(name, CounterKind, labels).counter
+	return m.mustGetOrCreateSeries(name, CounterKind, labels).counter
 }
 
 // Gauge is like Counter, for a gauge.
 func (m *Metrics) Gauge(name string, labels ...Label) *Gauge {
-	return m.mustLookupSeries(name, GaugeKind, labels).gauge
+	return m.mustGetOrCreateSeries(name, GaugeKind, labels).gauge
 }
 
 // Sample is like Counter, for a sample.
 func (m *Metrics) Sample(name string, labels ...Label) *Sample {
-	return m.mustLookupSeries(name, SampleKind, labels).sample
+	return m.mustGetOrCreateSeries(name, SampleKind, labels).sample
 }
 
-func (m *Metrics) mustLookupSeries(name string, k Kind, labels []Label) *series {
-	s, err := m.lookupSeries(name, k, labels)
+func (m *Metrics) mustGetOrCreateSeries(name string, k Kind, labels []Label) *series {
+	s, err := m.getOrCreateSeries(name, k, labels)
 	if err != nil {
 		panic("telemetry: " + err.Error())
 	}
 	return s
 }
 
-// lookupSeries returns the series, or Metrics.discard if there are too many. It fails if the name has another kind.
-func (m *Metrics) lookupSeries(name string, k Kind, labels []Label) (*series, error) {
+// getOrCreateSeries returns the series, or Metrics.discard if there are too many. It fails if the name has another kind.
+func (m *Metrics) getOrCreateSeries(name string, k Kind, labels []Label) (*series, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	f := m.getOrCreateFamily(name, k)

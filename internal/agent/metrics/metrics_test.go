@@ -359,7 +359,7 @@ func TestIntervals(t *testing.T) {
 
 func TestRuntime(t *testing.T) {
 	m := New(Config{})
-	m.collectRuntime()
+	m.recordGoRuntimeStats()
 	for _, name := range []string{"runtime.num_goroutines", "runtime.alloc_bytes", "runtime.sys_bytes"} {
 		if v := m.Gauge(name).Value(); v <= 0 {
 			t.Errorf("%s is %v", name, v)
@@ -371,7 +371,7 @@ func TestRuntime(t *testing.T) {
 	}
 	m.runtimeStats.gcs = 0
 	m.runtimeStats.stats.NumGC = 1 << 20 // overwritten by the next reading
-	m.collectRuntime()
+	m.recordGoRuntimeStats()
 }
 
 func mustFilter(t *testing.T, rules []string, allow bool) Filter {

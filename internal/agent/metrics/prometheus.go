@@ -15,12 +15,12 @@ var summaryQuantiles = []float64{0.5, 0.9, 0.99}
 // does, and holds no lock while writing.
 func (m *Metrics) WritePrometheus(w io.Writer) error {
 	b := make([]byte, 0, 32<<10)
-	m.forEachExported(func(f exportedFamily) { b = f.appendText(b) })
+	m.forEachExported(func(f exportedFamily) { b = f.appendPrometheusText(b) })
 	_, err := w.Write(b)
 	return err
 }
 
-func (f exportedFamily) appendText(b []byte) []byte {
+func (f exportedFamily) appendPrometheusText(b []byte) []byte {
 	help := f.def.Help
 	if help == "" {
 		help = f.def.Name
@@ -32,9 +32,9 @@ func (f exportedFamily) appendText(b []byte) []byte {
 	for _, s := range f.list {
 		switch f.def.Kind {
 		case CounterKind:
-			b = appendTextLine(b, f.promName, "", s.labels, s.counter.Total())
+			b = appendPrometheusLine(b, f.promName, "", s.labels, s.counter.Total())
 		case GaugeKind:
-			b = appendTextLine(b, f.promName, "", s.labels, s.gauge.Value())
+			b = appendPrometheusLine(b, f.promName, "", s.labels, s.gauge.Value())
 		case SampleKind:
 			b = s.appendSummary(b, f.promName)
 		}
@@ -46,14 +46,14 @@ func (s *series) appendSummary(b []byte, name string) []byte {
 	labels := append(slices.Clip(s.labels), Label{Name: "quantile"})
 	for i, v := range s.sample.recentQuantiles(summaryQuantiles) {
 		labels[len(labels)-1].Value = strconv.FormatFloat(summaryQuantiles[i], 'g', -1, 64)
-		b = appendTextLine(b, name, "", labels, v)
+		b = appendPrometheusLine(b, name, "", labels, v)
 	}
 	all := s.sample.stats.currentTotals()
-	b = appendTextLine(b, name, "_sum", s.labels, all.sum)
-	return appendTextLine(b, name, "_count", s.labels, float64(all.count))
+	b = appendPrometheusLine(b, name, "_sum", s.labels, all.sum)
+	return appendPrometheusLine(b, name, "_count", s.labels, float64(all.count))
 }
 
-func appendTextLine(b []byte, name, suffix string, labels []Label, v float64) []byte {
+func appendPrometheusLine(b []byte, name, suffix string, labels []Label, v float64) []byte {
 	b = append(append(b, name...), suffix...)
 	for i, l := range labels {
 		if i == 0 {

@@ -70,9 +70,9 @@ type Gauge struct {
 }
 
 // newGauge returns a gauge with the value 0, or NaN if the value is unknown at the start.
-func newGauge(unknown bool) *Gauge {
+func newGauge(startAsNaN bool) *Gauge {
 	g := &Gauge{}
-	if unknown {
+	if startAsNaN {
 		g.value.store(math.NaN())
 	}
 	return g

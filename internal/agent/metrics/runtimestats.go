@@ -12,9 +12,9 @@ type runtimeStats struct {
 	stats runtime.MemStats
 }
 
-// collectRuntime records the state of the Go runtime. Reading it stops the world for about ten microseconds per
+// recordGoRuntimeStats records the state of the Go runtime. Reading it stops the world for about ten microseconds per
 // interval.
-func (m *Metrics) collectRuntime() {
+func (m *Metrics) recordGoRuntimeStats() {
 	r := &m.runtimeStats
 	r.mu.Lock()
 	defer r.mu.Unlock()

@@ -45,10 +45,10 @@ type sinkSender struct {
 	failing bool         // the last attempt failed, which was logged
 }
 
-// sendSnapshot sends one interval. It opens a new connection each time, because the address of the server
+// sendAndLogFailure sends one interval. It opens a new connection each time, because the address of the server
 // may have changed.
-func (s *sinkSender) sendSnapshot(ctx context.Context, snap *Snapshot) {
-	err := s.writeSnapshot(ctx, snap)
+func (s *sinkSender) sendAndLogFailure(ctx context.Context, snap *Snapshot) {
+	err := s.dialAndWriteSnapshot(ctx, snap)
 	if s.log != nil && (err != nil) != s.failing {
 		if err != nil {
 			s.log.Warn("could not send metrics; will retry at every interval", "protocol", string(s.Protocol), "address", s.Address, "error", err)
@@ -59,8 +59,8 @@ func (s *sinkSender) sendSnapshot(ctx context.Context, snap *Snapshot) {
 	s.failing = err != nil
 }
 
-// dialTarget returns the network and address for net.Dial.
-func (s *Sink) dialTarget() (network, address string) {
+// networkAndAddress returns the network and address for net.Dial.
+func (s *Sink) networkAndAddress() (network, address string) {
 	if path, ok := strings.CutPrefix(s.Address, "unix://"); ok && s.Protocol == DogStatsD {
 		return "unixgram", path
 	}
@@ -70,10 +70,10 @@ func (s *Sink) dialTarget() (network, address string) {
 	return "udp", s.Address
 }
 
-func (s *sinkSender) writeSnapshot(ctx context.Context, snap *Snapshot) error {
+func (s *sinkSender) dialAndWriteSnapshot(ctx context.Context, snap *Snapshot) error {
 	deadline := time.Now().Add(sendTimeout)
 	d := net.Dialer{Deadline: deadline}
-	network, address := s.dialTarget()
+	network, address := s.networkAndAddress()
 	conn, err := d.DialContext(ctx, network, address)
 	if err != nil {
 		return err

@@ -106,7 +106,7 @@ func TestSenderSplitsAndRetries(t *testing.T) {
 	}
 	var logged bytes.Buffer
 	s := &sinkSender{Sink: Sink{Protocol: Statsd, Address: server.LocalAddr().String()}, log: slog.New(slog.NewTextHandler(&logged, nil))}
-	s.sendSnapshot(t.Context(), snap)
+	s.sendAndLogFailure(t.Context(), snap)
 	for lines := 0; lines < 200; {
 		p := readPacket(t, server)
 		if len(p) > maxPacketBytes || !strings.HasSuffix(p, "\n") {
@@ -115,10 +115,10 @@ func TestSenderSplitsAndRetries(t *testing.T) {
 		lines += strings.Count(p, "\n")
 	}
 	s.Address = "127.0.0.1:notaport"
-	s.sendSnapshot(t.Context(), snap)
-	s.sendSnapshot(t.Context(), snap)
+	s.sendAndLogFailure(t.Context(), snap)
+	s.sendAndLogFailure(t.Context(), snap)
 	s.Address = server.LocalAddr().String()
-	s.sendSnapshot(t.Context(), snap)
+	s.sendAndLogFailure(t.Context(), snap)
 	if bad, good := strings.Count(logged.String(), "could not send metrics"), strings.Count(logged.String(), "sending metrics again\""); bad != 1 || good != 1 {
 		t.Errorf("logged %q, want one warning and one message about the end of the failure", logged.String())
 	}

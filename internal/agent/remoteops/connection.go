@@ -83,7 +83,7 @@ func (a *API) RPCHandler() rpc.Registration {
 				return memberErr
 			}
 			// An agent of an older version has sent the token itself.
-			if req, err = a.withCredential(ctx, req); err == nil {
+			if req, err = a.exchangeTokenForCredential(ctx, req); err == nil {
 				err = a.forwardFromServer(ctx, m, req, send)
 			}
 		}
@@ -180,10 +180,10 @@ func (a *API) forwardFromServer(ctx context.Context, m gossip.Member, req *Reque
 	direct.Direct = true
 	// Forged gossip can give the member the address of another server, which must not relay the request again.
 	if s, ok := gossip.ServerFromMember(m); ok && !req.Direct {
-		return openStream(ctx, a.cfg.Pool, s.Addr, acceptTimeout, &direct, receive)
+		return streamFromAgent(ctx, a.cfg.Pool, s.Addr, acceptTimeout, &direct, receive)
 	}
 	if c := a.agentConns.get(nodeIdentity(m)); c != nil {
-		err := openStream(ctx, c.Pool(), c.Addr(), acceptTimeout, req, receive)
+		err := streamFromAgent(ctx, c.Pool(), c.Addr(), acceptTimeout, req, receive)
 		if failure.Is(err, failure.Unavailable) {
 			c.Close() // the agent reconnects
 		}
@@ -197,7 +197,7 @@ func (a *API) forwardFromServer(ctx context.Context, m gossip.Member, req *Reque
 		if !ok || other.Status != gossip.StatusAlive || a.isLocalNode(other.Name) {
 			continue
 		}
-		err := openStream(ctx, a.cfg.Pool, s.Addr, acceptTimeout+acceptTimeout/2, &direct, receive)
+		err := streamFromAgent(ctx, a.cfg.Pool, s.Addr, acceptTimeout+acceptTimeout/2, &direct, receive)
 		unsupported := failure.Is(err, failure.Unsupported)
 		if !errors.Is(err, errNotConnected) && !failure.Is(err, failure.Unavailable) && !unsupported {
 			return err

@@ -84,15 +84,15 @@ func New(cfg Config) *API {
 // Routes returns the HTTP routes under /v1/ctl/node.
 func (a *API) Routes() []httpapi.Route {
 	return []httpapi.Route{
-		{Method: http.MethodPut, Pattern: "/v1/ctl/node/{node}/maintenance", Where: httpapi.Local, Handle: a.handleMaintenance},
-		{Method: http.MethodGet, Pattern: "/v1/ctl/node/{node}/monitor", Where: httpapi.Local, Handle: a.handleMonitor},
+		{Method: http.MethodPut, Pattern: "/v1/ctl/node/{node}/maintenance", Where: httpapi.Local, Handle: a.handleSetMaintenance},
+		{Method: http.MethodGet, Pattern: "/v1/ctl/node/{node}/monitor", Where: httpapi.Local, Handle: a.handleStreamNodeLog},
 	}
 }
 
 // maxReasonBytes is the maximum length of the reason for maintenance, in bytes.
 const maxReasonBytes = 4 << 10
 
-func (a *API) handleMaintenance(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+func (a *API) handleSetMaintenance(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
 	authz.Delegate(ctx)
 	req, err := a.newRequest(r, opMaintenance)
 	if err != nil {
@@ -111,7 +111,7 @@ func (a *API) handleMaintenance(ctx context.Context, r *httpapi.Request) (*httpa
 	return nil, a.performOnNode(ctx, req, func(*ResponseChunk) error { return nil })
 }
 
-func (a *API) handleMonitor(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+func (a *API) handleStreamNodeLog(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
 	authz.Delegate(ctx)
 	req, err := a.newRequest(r, opMonitor)
 	if err != nil {
@@ -215,7 +215,7 @@ func errRemoteOpsDisabled(node string) error {
 
 // forwardWithCredential replaces the token in req by a credential and sends it one hop closer to the member's agent.
 func (a *API) forwardWithCredential(ctx context.Context, m gossip.Member, req *Request, receive func(*ResponseChunk) error) error {
-	req, err := a.withCredential(ctx, req)
+	req, err := a.exchangeTokenForCredential(ctx, req)
 	if err != nil {
 		return err
 	}
@@ -238,7 +238,7 @@ func (a *API) sendToNextHop(ctx context.Context, m gossip.Member, req *Request, 
 	}
 	var notConnected error // not a failure of the server
 	err := a.cfg.ToServer(ctx, func(ctx context.Context, addr string) error {
-		err := openStream(ctx, a.cfg.Pool, addr, 3*acceptTimeout, req, receive)
+		err := streamFromAgent(ctx, a.cfg.Pool, addr, 3*acceptTimeout, req, receive)
 		if errors.Is(err, errNotConnected) {
 			notConnected, err = err, nil
 		}
@@ -247,9 +247,9 @@ func (a *API) sendToNextHop(ctx context.Context, m gossip.Member, req *Request, 
 	return cmp.Or(err, notConnected)
 }
 
-// withCredential returns a copy of req with a credential in place of its token. Each attempt needs its own, because
+// exchangeTokenForCredential returns a copy of req with a credential in place of its token. Each attempt needs its own, because
 // a credential is lost with the server that issued it.
-func (a *API) withCredential(ctx context.Context, req *Request) (*Request, error) {
+func (a *API) exchangeTokenForCredential(ctx context.Context, req *Request) (*Request, error) {
 	method, path, query := req.equivalentHTTPRequest()
 	delegated := delegation.Request{Node: req.Node, Method: method, URI: path + "?" + query.Encode()}
 	credential, err := a.cfg.Credentials.Exchange(ctx, req.Token, delegated)
@@ -261,12 +261,12 @@ func (a *API) withCredential(ctx context.Context, req *Request) (*Request, error
 // acceptTimeout is how long the target agent has to accept a request. Each earlier hop waits longer.
 const acceptTimeout = 2 * time.Second
 
-// openStream sends req to another agent, which must start its response within timeout.
-func openStream(ctx context.Context, pool *rpc.Pool, addr string, timeout time.Duration, req *Request, receive func(*ResponseChunk) error) error {
-	timeoutErr := failure.Newf(failure.Unavailable, "%s did not answer within %v", addr, timeout)
+// streamFromAgent sends req to another agent, which must start its response within firstChunkTimeout.
+func streamFromAgent(ctx context.Context, pool *rpc.Pool, addr string, firstChunkTimeout time.Duration, req *Request, receive func(*ResponseChunk) error) error {
+	timeoutErr := failure.Newf(failure.Unavailable, "%s did not answer within %v", addr, firstChunkTimeout)
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	timer := time.AfterFunc(timeout, func() { cancel(timeoutErr) })
+	timer := time.AfterFunc(firstChunkTimeout, func() { cancel(timeoutErr) })
 	defer timer.Stop()
 	err := rpc.OpenStream(ctx, pool, addr, streamMethod, req, func(p *ResponseChunk) error {
 		timer.Stop()

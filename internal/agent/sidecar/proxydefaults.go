@@ -81,7 +81,7 @@ func (k *DefaultsWatcher) Run(ctx context.Context, ready func()) error {
 			}
 			childCtx, stop := context.WithCancel(ctx)
 			watches[token] = tokenWatch{services: services, stop: stop}
-			running.Go(func() { k.watchEntries(childCtx, token, services) })
+			running.Go(func() { k.watchConfigEntries(childCtx, token, services) })
 		}
 		backoff.Sleep(ctx, debounceInterval)
 		select {
@@ -92,10 +92,10 @@ func (k *DefaultsWatcher) Run(ctx context.Context, ready func()) error {
 	}
 }
 
-// watchEntries keeps the entries for one token current until ctx is canceled.
-func (k *DefaultsWatcher) watchEntries(ctx context.Context, token string, services []string) {
+// watchConfigEntries keeps the entries for one token current until ctx is canceled.
+func (k *DefaultsWatcher) watchConfigEntries(ctx context.Context, token string, services []string) {
 	fetch := func(ctx context.Context, index uint64) (*proxydefaults.Entries, uint64, error) {
-		return k.fetchEntries(ctx, token, services, index)
+		return k.fetchConfigEntries(ctx, token, services, index)
 	}
 	for entries, err := range client.Watch(ctx, 0, backoff.New(minBackoff, maxBackoff), fetch) {
 		k.applyQueryResult(token, services, entries, err)
@@ -106,35 +106,35 @@ func (k *DefaultsWatcher) watchEntries(ctx context.Context, token string, servic
 func (k *DefaultsWatcher) Refresh(ctx context.Context) {
 	for range 2 { // the entry of a service can name upstreams, whose entries are needed, too
 		for token, services := range k.state.DefaultsNeeded(true) {
-			entries, _, err := k.fetchEntries(ctx, token, services, 0)
+			entries, _, err := k.fetchConfigEntries(ctx, token, services, 0)
 			k.applyQueryResult(token, services, entries, err)
 		}
 	}
 }
 
-func (k *DefaultsWatcher) fetchEntries(ctx context.Context, token string, services []string, index uint64) (*proxydefaults.Entries, uint64, error) {
+func (k *DefaultsWatcher) fetchConfigEntries(ctx context.Context, token string, services []string, waitIndex uint64) (*proxydefaults.Entries, uint64, error) {
 	resp, err := k.api.Get(ctx, "/v1/ctl/proxy-defaults", client.Options{
-		Token: token, Stale: true, Index: index, Wait: blockingQueryWait, Query: url.Values{"service": services},
+		Token: token, Stale: true, Index: waitIndex, Wait: blockingQueryWait, Query: url.Values{"service": services},
 	}, nil)
 	if err != nil {
 		return nil, resp.Index, err
 	}
-	return k.decodeEntries(resp.Body, services), resp.Index, nil
+	return k.decodeConfigEntries(resp.Body, services), resp.Index, nil
 }
 
-// decodeEntries returns the entries in a response. Those that cannot be decoded are missing: another query would have the same
+// decodeConfigEntries returns the entries in a response. Those that cannot be decoded are missing: another query would have the same
 // response, and proxies that wait for it would never be in the catalog.
-func (k *DefaultsWatcher) decodeEntries(body []byte, services []string) *proxydefaults.Entries {
+func (k *DefaultsWatcher) decodeConfigEntries(body []byte, services []string) *proxydefaults.Entries {
 	found := &proxydefaults.Entries{Services: map[string]*entry.ServiceDefaults{}}
 	d := json.NewDecoder(bytes.NewReader(body))
 	err := jsonutil.DecodeMembers(d, func(field string) error {
 		switch field {
 		case "Proxy":
-			return decodeEntry(k, d, &found.Proxy, entry.KindProxyDefaults+"/"+entry.GlobalName, services)
+			return decodeEntryOrLog(k, d, &found.Proxy, entry.KindProxyDefaults+"/"+entry.GlobalName, services)
 		case "Services":
 			return jsonutil.DecodeMembers(d, func(service string) error {
 				var e *entry.ServiceDefaults
-				err := decodeEntry(k, d, &e, entry.KindServiceDefaults+"/"+service, []string{service})
+				err := decodeEntryOrLog(k, d, &e, entry.KindServiceDefaults+"/"+service, []string{service})
 				found.Services[service] = e
 				return err
 			})
@@ -146,9 +146,9 @@ func (k *DefaultsWatcher) decodeEntries(body []byte, services []string) *proxyde
 	return found
 }
 
-// decodeEntry decodes the next entry in d. If that is not possible, it logs the error and leaves into unchanged. It
+// decodeEntryOrLog decodes the next entry in d. If that is not possible, it logs the error and leaves into unchanged. It
 // fails only if d cannot continue after the entry.
-func decodeEntry[T any](k *DefaultsWatcher, d *json.Decoder, into **T, name string, services []string) error {
+func decodeEntryOrLog[T any](k *DefaultsWatcher, d *json.Decoder, into **T, name string, services []string) error {
 	var text json.RawMessage
 	if err := d.Decode(&text); err != nil {
 		return err

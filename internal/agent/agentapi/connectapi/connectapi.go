@@ -51,12 +51,12 @@ func (a *API) Routes() []httpapi.Route {
 }
 
 // jitteredWait returns how long a query that requested d blocks, with up to a sixteenth added as jitter.
-func (a *API) jitteredWait(d time.Duration) time.Duration {
-	if d <= 0 {
-		d = a.DefaultWait
+func (a *API) jitteredWait(requested time.Duration) time.Duration {
+	if requested <= 0 {
+		requested = a.DefaultWait
 	}
-	d = min(d, a.MaxWait)
-	return d + rand.N(d/16+1)
+	requested = min(requested, a.MaxWait)
+	return requested + rand.N(requested/16+1)
 }
 
 // requireLocalDatacenter fails if the request is for another datacenter.

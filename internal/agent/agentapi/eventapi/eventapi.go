@@ -87,13 +87,13 @@ func (e *Event) blockingIndex() uint64 {
 // Routes returns the routes.
 func (a *API) Routes() []httpapi.Route {
 	return []httpapi.Route{
-		{Method: http.MethodPut, Pattern: "/v1/event/fire/{name}", Where: httpapi.Local, WhereOf: a.fireLocation, Handle: a.handleFireEvent, RawBody: true},
+		{Method: http.MethodPut, Pattern: "/v1/event/fire/{name}", Where: httpapi.Local, WhereOf: a.firePlacement, Handle: a.handleFireEvent, RawBody: true},
 		{Method: http.MethodGet, Pattern: "/v1/event/list", Where: httpapi.Local, Handle: a.handleListEvents},
 	}
 }
 
-// fireLocation returns where an event is fired: on this agent, or on a server in another datacenter.
-func (a *API) fireLocation(r *httpapi.Request) httpapi.Placement {
+// firePlacement returns where an event is fired: on this agent, or on a server in another datacenter.
+func (a *API) firePlacement(r *httpapi.Request) httpapi.Placement {
 	if dc := r.Options.Datacenter; dc != "" && !strings.EqualFold(dc, a.Datacenter) {
 		return httpapi.Server
 	}
@@ -150,7 +150,7 @@ func (a *API) Receive(name string, payload []byte, ltime uint64) {
 		a.Logger.Warn("ignoring an event with an invalid filter", "event", name, logging.KeyError, err)
 		return
 	}
-	if !f.matchesNode(a.NodeName, a.Services) {
+	if !f.matchesNodeAndServices(a.NodeName, a.Services) {
 		return
 	}
 	a.received.Update(func(all []*Event) []*Event {
@@ -176,8 +176,8 @@ func compileFilters(e *Event) (f filters, err error) {
 	return f, nil
 }
 
-// matchesNode reports whether the node matches and, if there is a service filter, one of its services does too.
-func (f *filters) matchesNode(node string, services func() []Service) bool {
+// matchesNodeAndServices reports whether the node matches and, if there is a service filter, one of its services does too.
+func (f *filters) matchesNodeAndServices(node string, services func() []Service) bool {
 	if f.node != nil && !f.node.MatchString(node) {
 		return false
 	}

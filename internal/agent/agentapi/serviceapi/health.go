@@ -127,8 +127,8 @@ func (a *API) buildInstanceHealth(r *httpapi.Request, auth authz.Authorizer, s *
 	return instanceHealth{AggregatedStatus: status, Service: a.toAgentService(s), Checks: list}
 }
 
-// authorizeRead returns the authorizer for the request's token, and fails unless it has service:read.
-func (a *API) authorizeRead(ctx context.Context, r *httpapi.Request, service string) (authz.Authorizer, error) {
+// authorizeServiceRead returns the authorizer for the request's token, and fails unless it has service:read.
+func (a *API) authorizeServiceRead(ctx context.Context, r *httpapi.Request, service string) (authz.Authorizer, error) {
 	auth, err := a.Authz.Resolve(ctx, r.Options.Token)
 	if err == nil && !auth.Allow(authz.Service, service, authz.Read) {
 		err = authz.DeniedError(auth, authz.Service, service, authz.Read)
@@ -137,8 +137,8 @@ func (a *API) authorizeRead(ctx context.Context, r *httpapi.Request, service str
 }
 
 // httpStatusForHealth returns the HTTP status for the status of a service, for load balancers.
-func httpStatusForHealth(status string) int {
-	switch status {
+func httpStatusForHealth(healthStatus string) int {
+	switch healthStatus {
 	case api.Passing:
 		return http.StatusOK
 	case api.Warning:
@@ -153,8 +153,8 @@ func wantsText(r *httpapi.Request) bool {
 }
 
 // newHealthResponse returns a response whose HTTP status and reason describe the health.
-func newHealthResponse(r *httpapi.Request, status int, reason string, body any) *httpapi.Response {
-	resp := &httpapi.Response{Status: status, Header: http.Header{"X-Consul-Reason": {reason}}, Body: body}
+func newHealthResponse(r *httpapi.Request, httpStatus int, reason string, body any) *httpapi.Response {
+	resp := &httpapi.Response{Status: httpStatus, Header: http.Header{"X-Consul-Reason": {reason}}, Body: body}
 	if wantsText(r) {
 		resp.Body, resp.Raw, resp.ContentType = nil, []byte(reason), "text/plain; charset=utf-8"
 	}
@@ -170,7 +170,7 @@ func (a *API) handleGetHealthByID(ctx context.Context, r *httpapi.Request) (*htt
 	if s == nil {
 		return newHealthResponse(r, http.StatusNotFound, "ServiceId "+id+" not found", instanceHealth{AggregatedStatus: api.Critical}), nil
 	}
-	auth, err := a.authorizeRead(ctx, r, s.Service)
+	auth, err := a.authorizeServiceRead(ctx, r, s.Service)
 	if err != nil {
 		return nil, err
 	}
@@ -183,7 +183,7 @@ func (a *API) handleGetHealthByName(ctx context.Context, r *httpapi.Request) (*h
 	if name == "" {
 		return nil, errMissingName
 	}
-	auth, err := a.authorizeRead(ctx, r, name)
+	auth, err := a.authorizeServiceRead(ctx, r, name)
 	if err != nil {
 		return nil, err
 	}

@@ -54,19 +54,19 @@ func (a *API) Routes() []httpapi.Route {
 		{Method: http.MethodGet, Pattern: "/v1/agent/services", Handle: a.handleListServices},
 		{Method: http.MethodGet, Pattern: "/v1/agent/service/{id}", Handle: a.handleGetService},
 		{Method: http.MethodGet, Pattern: "/v1/agent/checks", Handle: a.handleListChecks},
-		{Method: http.MethodGet, Pattern: "/v1/ctl/blocked", Handle: a.handleListBlocked},
+		{Method: http.MethodGet, Pattern: "/v1/ctl/blocked", Handle: a.handleListUnsyncableRegistrations},
 		{Method: http.MethodGet, Pattern: "/v1/agent/health/service/id/{id}", Handle: a.handleGetHealthByID},
 		{Method: http.MethodGet, Pattern: "/v1/agent/health/service/name/{name}", Handle: a.handleGetHealthByName},
-		{Method: http.MethodPut, Pattern: "/v1/agent/service/register", Handle: a.withAuthorizedState(a.handleRegisterService)},
-		{Method: http.MethodPut, Pattern: "/v1/agent/service/deregister/{id}", Handle: a.withAuthorizedState(a.handleDeregisterService)},
-		{Method: http.MethodPut, Pattern: "/v1/agent/service/maintenance/{id}", Handle: a.withAuthorizedState(a.handleSetServiceMaintenance)},
-		{Method: http.MethodPut, Pattern: "/v1/agent/maintenance", Handle: a.withAuthorizedState(a.handleSetNodeMaintenance)},
-		{Method: http.MethodPut, Pattern: "/v1/agent/check/register", Handle: a.withAuthorizedState(a.handleRegisterCheck)},
-		{Method: http.MethodPut, Pattern: "/v1/agent/check/deregister/{id}", Handle: a.withAuthorizedState(a.handleDeregisterCheck)},
-		{Method: http.MethodPut, Pattern: "/v1/agent/check/pass/{id}", Handle: a.withAuthorizedState(a.ttlStatusHandler(api.Passing))},
-		{Method: http.MethodPut, Pattern: "/v1/agent/check/warn/{id}", Handle: a.withAuthorizedState(a.ttlStatusHandler(api.Warning))},
-		{Method: http.MethodPut, Pattern: "/v1/agent/check/fail/{id}", Handle: a.withAuthorizedState(a.ttlStatusHandler(api.Critical))},
-		{Method: http.MethodPut, Pattern: "/v1/agent/check/update/{id}", Handle: a.withAuthorizedState(a.handleUpdateCheck)},
+		{Method: http.MethodPut, Pattern: "/v1/agent/service/register", Handle: a.authorizedWriteHandler(a.handleRegisterService)},
+		{Method: http.MethodPut, Pattern: "/v1/agent/service/deregister/{id}", Handle: a.authorizedWriteHandler(a.handleDeregisterService)},
+		{Method: http.MethodPut, Pattern: "/v1/agent/service/maintenance/{id}", Handle: a.authorizedWriteHandler(a.handleSetServiceMaintenance)},
+		{Method: http.MethodPut, Pattern: "/v1/agent/maintenance", Handle: a.authorizedWriteHandler(a.handleSetNodeMaintenance)},
+		{Method: http.MethodPut, Pattern: "/v1/agent/check/register", Handle: a.authorizedWriteHandler(a.handleRegisterCheck)},
+		{Method: http.MethodPut, Pattern: "/v1/agent/check/deregister/{id}", Handle: a.authorizedWriteHandler(a.handleDeregisterCheck)},
+		{Method: http.MethodPut, Pattern: "/v1/agent/check/pass/{id}", Handle: a.authorizedWriteHandler(a.ttlStatusHandler(api.Passing))},
+		{Method: http.MethodPut, Pattern: "/v1/agent/check/warn/{id}", Handle: a.authorizedWriteHandler(a.ttlStatusHandler(api.Warning))},
+		{Method: http.MethodPut, Pattern: "/v1/agent/check/fail/{id}", Handle: a.authorizedWriteHandler(a.ttlStatusHandler(api.Critical))},
+		{Method: http.MethodPut, Pattern: "/v1/agent/check/update/{id}", Handle: a.authorizedWriteHandler(a.handleUpdateTTLCheck)},
 	}
 	for i := range routes {
 		routes[i].Where = httpapi.Local
@@ -111,8 +111,8 @@ func (a *API) requireServiceAccess(ctx context.Context, r *httpapi.Request, name
 // writeHandler handles a write. state enforces the permissions of the request's token.
 type writeHandler func(ctx context.Context, r *httpapi.Request, state *local.State) error
 
-// withAuthorizedState returns a handler that resolves the request's token and calls apply.
-func (a *API) withAuthorizedState(apply writeHandler) httpapi.Handler {
+// authorizedWriteHandler returns a handler that resolves the request's token and calls apply.
+func (a *API) authorizedWriteHandler(apply writeHandler) httpapi.Handler {
 	return func(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
 		auth, err := a.Authz.Resolve(ctx, r.Options.Token)
 		if err != nil {
@@ -123,8 +123,8 @@ func (a *API) withAuthorizedState(apply writeHandler) httpapi.Handler {
 }
 
 // registrationToken returns the token to store with a registration. inBody is the token in its definition.
-func (a *API) registrationToken(r *httpapi.Request, inBody string) string {
-	token := cmp.Or(inBody, r.Options.Token)
+func (a *API) registrationToken(r *httpapi.Request, bodyToken string) string {
+	token := cmp.Or(bodyToken, r.Options.Token)
 	if token == "" && a.AnonymousToken != nil {
 		return a.AnonymousToken()
 	}
@@ -217,13 +217,13 @@ func (a *API) handleDeregisterCheck(ctx context.Context, r *httpapi.Request, sta
 // ttlStatusHandler returns the handler that sets a TTL check to status, with a note.
 func (a *API) ttlStatusHandler(status string) writeHandler {
 	return func(ctx context.Context, r *httpapi.Request, state *local.State) error {
-		return a.updateTTL(ctx, r, state, ttlResult{Status: status, Output: r.Query.Get("note")})
+		return a.updateTTLAndPush(ctx, r, state, ttlResult{Status: status, Output: r.Query.Get("note")})
 	}
 }
 
 type ttlResult struct{ Status, Output string }
 
-func (a *API) handleUpdateCheck(ctx context.Context, r *httpapi.Request, state *local.State) error {
+func (a *API) handleUpdateTTLCheck(ctx context.Context, r *httpapi.Request, state *local.State) error {
 	var body ttlResult
 	if err := r.DecodeBody(&body, false); err != nil {
 		return err
@@ -231,10 +231,10 @@ func (a *API) handleUpdateCheck(ctx context.Context, r *httpapi.Request, state *
 	if !checks.ValidStatus(body.Status) {
 		return failure.Newf(failure.BadRequest, "Invalid check status: '%s'", body.Status)
 	}
-	return a.updateTTL(ctx, r, state, body)
+	return a.updateTTLAndPush(ctx, r, state, body)
 }
 
-func (a *API) updateTTL(ctx context.Context, r *httpapi.Request, state *local.State, res ttlResult) error {
+func (a *API) updateTTLAndPush(ctx context.Context, r *httpapi.Request, state *local.State, res ttlResult) error {
 	if err := state.UpdateTTL(r.PathValue("id"), res.Status, res.Output); err != nil {
 		return err
 	}
@@ -277,8 +277,8 @@ func (a *API) handleSetNodeMaintenance(ctx context.Context, r *httpapi.Request, 
 	return state.SetNodeMaintenance(on, r.Query.Get("reason"), a.catalogPushFunc(ctx))
 }
 
-// filterAndAuthorizer compiles the filter of the request and resolves its token.
-func filterAndAuthorizer[Row any](ctx context.Context, a *API, r *httpapi.Request) (*filter.Filter[Row], authz.Authorizer, error) {
+// compileFilterAndResolveToken compiles the filter of the request and resolves its token.
+func compileFilterAndResolveToken[Row any](ctx context.Context, a *API, r *httpapi.Request) (*filter.Filter[Row], authz.Authorizer, error) {
 	f, err := filter.Compile[Row](r.Query.Get("filter"))
 	if err != nil {
 		return nil, nil, failure.Wrap(failure.Invalid, err)
@@ -288,7 +288,7 @@ func filterAndAuthorizer[Row any](ctx context.Context, a *API, r *httpapi.Reques
 }
 
 func (a *API) handleListServices(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
-	filter, auth, err := filterAndAuthorizer[local.Service](ctx, a, r)
+	filter, auth, err := compileFilterAndResolveToken[local.Service](ctx, a, r)
 	if err != nil {
 		return nil, err
 	}
@@ -302,7 +302,7 @@ func (a *API) handleListServices(ctx context.Context, r *httpapi.Request) (*http
 }
 
 func (a *API) handleListChecks(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
-	filter, auth, err := filterAndAuthorizer[local.Check](ctx, a, r)
+	filter, auth, err := compileFilterAndResolveToken[local.Check](ctx, a, r)
 	if err != nil {
 		return nil, err
 	}
@@ -319,9 +319,9 @@ func (a *API) handleListChecks(ctx context.Context, r *httpapi.Request) (*httpap
 	return &httpapi.Response{Body: body}, nil
 }
 
-// handleListBlocked lists the registrations whose changes do not reach the catalog. agent:read shows all of them, as it does in
+// handleListUnsyncableRegistrations lists the registrations whose changes do not reach the catalog. agent:read shows all of them, as it does in
 // the agent's log.
-func (a *API) handleListBlocked(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+func (a *API) handleListUnsyncableRegistrations(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
 	auth, err := a.Authz.Resolve(ctx, r.Options.Token)
 	if err != nil {
 		return nil, err

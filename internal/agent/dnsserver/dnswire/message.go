@@ -174,30 +174,30 @@ func largestThatFits(n int, fits func(k int) bool) int {
 
 // writeMessage encodes the message with the given number of answers, and those of the first additional
 // records that belong to them.
-func (m *Message) writeMessage(q *Query, answers, additional int, authority bool) {
+func (m *Message) writeMessage(q *Query, answerCount, additionalCount int, withAuthority bool) {
 	for i := range m.names {
 		m.names[i].packedOffset = 0
 	}
-	m.writeHeader(q)
+	m.writeHeaderAndQuestion(q)
 	if m.Question != Root {
 		m.names[m.Question].packedOffset = headerBytes
 		if suffix := m.names[m.Question].suffix; suffix != Root {
 			m.names[suffix].packedOffset = headerBytes + m.names[m.Question].size
 		}
 	}
-	for i := range m.Answer[:answers] {
+	for i := range m.Answer[:answerCount] {
 		m.writeRecord(&m.Answer[i])
 	}
-	m.setSectionCount(6, answers)
-	if authority {
+	m.setSectionCount(6, answerCount)
+	if withAuthority {
 		for i := range m.Authority {
 			m.writeRecord(&m.Authority[i])
 		}
 		m.setSectionCount(8, len(m.Authority))
 	}
 	n := 0
-	for i := range m.Additional[:additional] {
-		if r := &m.Additional[i]; int(r.AnswerIndex) < max(answers, 1) {
+	for i := range m.Additional[:additionalCount] {
+		if r := &m.Additional[i]; int(r.AnswerIndex) < max(answerCount, 1) {
 			m.writeRecord(r)
 			n++
 		}
@@ -213,8 +213,8 @@ func (m *Message) setSectionCount(offset, n int) {
 	binary.BigEndian.PutUint16(m.out[offset:], uint16(n))
 }
 
-// writeHeader writes the header and the question.
-func (m *Message) writeHeader(q *Query) {
+// writeHeaderAndQuestion writes the header and the question.
+func (m *Message) writeHeaderAndQuestion(q *Query) {
 	flags := uint16(1)<<15 | uint16(q.Opcode)<<11 | uint16(m.Rcode&0xf)
 	if m.Authoritative {
 		flags |= 1 << 10

@@ -39,21 +39,21 @@ func LowerASCII(b []byte) {
 }
 
 // skipName returns the offset just past the name at the given offset. Pointers are only valid if data precedes them.
-func skipName(msg []byte, at int, allowPointers bool) (int, bool) {
-	start := at
+func skipName(msg []byte, offset int, allowPointers bool) (int, bool) {
+	start := offset
 	for {
-		if at >= len(msg) || at-start >= MaxNameBytes {
+		if offset >= len(msg) || offset-start >= MaxNameBytes {
 			return 0, false
 		}
-		n := int(msg[at])
+		n := int(msg[offset])
 		switch {
 		case n == 0:
-			return at + 1, true
+			return offset + 1, true
 		case n >= 0xc0 && allowPointers:
-			return at + 2, at+2 <= len(msg)
+			return offset + 2, offset+2 <= len(msg)
 		case n > 63:
 			return 0, false
 		}
-		at += 1 + n
+		offset += 1 + n
 	}
 }

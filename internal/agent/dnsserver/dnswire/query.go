@@ -73,22 +73,22 @@ func (q *Query) parseQuestion(msg []byte) (int, bool) {
 }
 
 // parseRecord parses one record; only OPT is used.
-func (q *Query) parseRecord(msg []byte, at int, additional bool) (int, bool) {
-	start := at
-	at, ok := skipName(msg, at, true)
-	if !ok || at+10 > len(msg) {
+func (q *Query) parseRecord(msg []byte, offset int, inAdditional bool) (int, bool) {
+	start := offset
+	offset, ok := skipName(msg, offset, true)
+	if !ok || offset+10 > len(msg) {
 		return 0, false
 	}
-	rtype, class := binary.BigEndian.Uint16(msg[at:]), binary.BigEndian.Uint16(msg[at+2:])
-	ttl, size := binary.BigEndian.Uint32(msg[at+4:]), int(binary.BigEndian.Uint16(msg[at+8:]))
-	data := at + 10
+	rtype, class := binary.BigEndian.Uint16(msg[offset:]), binary.BigEndian.Uint16(msg[offset+2:])
+	ttl, size := binary.BigEndian.Uint32(msg[offset+4:]), int(binary.BigEndian.Uint16(msg[offset+8:]))
+	data := offset + 10
 	if data+size > len(msg) {
 		return 0, false
 	}
 	if rtype != dns.TypeOPT {
 		return data + size, true
 	}
-	if !additional || q.EDNS || msg[start] != 0 {
+	if !inAdditional || q.EDNS || msg[start] != 0 {
 		return 0, false
 	}
 	q.EDNS, q.UDPSize, q.DNSSECOK = true, class, ttl&(1<<15) != 0

@@ -44,9 +44,9 @@ func checksum(parts ...[]byte) (crc uint32) {
 }
 
 // encodeFileHeader returns the header of a file that is fsynced up to an offset.
-func encodeFileHeader(synced int64) []byte {
+func encodeFileHeader(syncedOffset int64) []byte {
 	b := append(make([]byte, 0, fileHeaderSize), magic...)
-	b = binary.LittleEndian.AppendUint64(append(b, version), uint64(synced))
+	b = binary.LittleEndian.AppendUint64(append(b, version), uint64(syncedOffset))
 	return binary.LittleEndian.AppendUint32(b, checksum(b))
 }
 
@@ -79,7 +79,7 @@ func uvarintSize(n int) int {
 var errTooLarge = errors.New("more than 1 GiB at once")
 
 // encodeFrame encodes records as the frame at an offset.
-func encodeFrame(records []Record, off, synced int64) ([]byte, error) {
+func encodeFrame(records []Record, off, syncedOffset int64) ([]byte, error) {
 	var length int64
 	for i := range records {
 		length += records[i].encodedSize()
@@ -90,7 +90,7 @@ func encodeFrame(records []Record, off, synced int64) ([]byte, error) {
 	b := append(make([]byte, 0, frameHeaderSize+length), frameMarker...)
 	b = binary.LittleEndian.AppendUint32(b, uint32(length))
 	b = binary.LittleEndian.AppendUint64(b, uint64(off))
-	b = binary.LittleEndian.AppendUint64(b, uint64(synced))
+	b = binary.LittleEndian.AppendUint64(b, uint64(syncedOffset))
 	b = append(b, 0, 0, 0, 0) // the checksum
 	for _, r := range records {
 		if r.Value == nil {

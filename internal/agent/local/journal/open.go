@@ -73,7 +73,7 @@ func (j *Journal) reopenForAppend(result *OpenResult) error {
 		return errors.Join(err, f.Close())
 	}
 	j.f, j.syncedOffset = f, j.end
-	j.setCompactAt()
+	j.updateCompactThreshold()
 	return nil
 }
 
@@ -111,7 +111,7 @@ func (j *Journal) replayFrames(b []byte) *OpenResult {
 			off += f.size
 			continue
 		}
-		next, synced := nextFrame(b, off)
+		next, synced := findNextValidFrame(b, off)
 		if max(synced, headerSynced) <= off {
 			// No frame confirms that these bytes, or any after them, were fsynced.
 			result.TruncatedBytes, result.TruncatedAt = int64(len(b))-off, off
@@ -138,9 +138,9 @@ func (j *Journal) applyFrame(f frame, off int64, values map[string][]byte) {
 	j.indexRecords(f.records, off+frameHeaderSize)
 }
 
-// nextFrame returns the offset of the next valid frame after from, or the end, and the highest synced offset in the
+// findNextValidFrame returns the offset of the next valid frame after from, or the end, and the highest synced offset in the
 // frames from there on.
-func nextFrame(b []byte, from int64) (next, synced int64) {
+func findNextValidFrame(b []byte, from int64) (next, maxSyncedOffset int64) {
 	next = int64(len(b))
 	for off := from + 1; off < int64(len(b)); {
 		i := bytes.Index(b[off:], frameMarker)
@@ -153,22 +153,24 @@ func nextFrame(b []byte, from int64) (next, synced int64) {
 			off++
 			continue
 		}
-		next, synced = min(next, off), max(synced, f.synced)
+		next, maxSyncedOffset = min(next, off), max(maxSyncedOffset, f.synced)
 		off += f.size
 	}
-	return next, synced
+	return next, maxSyncedOffset
 }
 
 func (j *Journal) tempPath() string { return j.path + ".tmp" }
 
-// setCompactAt sets the size at which the file is checked next: twice the size of its current
+// updateCompactThreshold sets the size at which the file is checked next: twice the size of its current
 // records. mu is held.
-func (j *Journal) setCompactAt() { j.compactAt = max(2*j.liveBytes, j.liveBytes+minGarbageBytes) }
+func (j *Journal) updateCompactThreshold() {
+	j.compactAt = max(2*j.liveBytes, j.liveBytes+minGarbageBytes)
+}
 
 // compactLocked replaces the file. If this fails, the file grows until the next attempt. syncMu and mu are held.
 func (j *Journal) compactLocked() {
 	if j.end < max(2*j.liveBytes, j.liveBytes+minGarbageBytes) {
-		j.setCompactAt() // the current records have grown since the limit was set
+		j.updateCompactThreshold() // the current records have grown since the limit was set
 		return
 	}
 	if err := j.rewriteLiveRecords(); err != nil && j.writeErr == nil {

@@ -99,7 +99,7 @@ func (j *Journal) installTempFile(fresh *Journal, end int64) error {
 	}
 	if renameErr == nil {
 		j.end, j.syncedOffset, j.positions, j.liveBytes = end, end, fresh.positions, fresh.liveBytes
-		j.setCompactAt()
+		j.updateCompactThreshold()
 	}
 	if j.f = f; f == nil {
 		j.f = closedFile{}

@@ -107,7 +107,7 @@ func (t *Tracker) Notify() { t.version.Update(func(v uint64) uint64 { return v }
 // State returns the state of a key.
 func (t *Tracker) State(k Key) State { return t.states[k] }
 
-func (t *Tracker) setState(k Key, s State, token string) {
+func (t *Tracker) markUnsynced(k Key, s State, token string) {
 	t.lastVersion++
 	t.states[k] = s
 	t.unsynced[k] = Entry{Key: k, State: s, Token: token, version: t.lastVersion}
@@ -127,11 +127,11 @@ func (t *Tracker) deleteKey(k Key) {
 }
 
 // Register records a registration that is new or replaces a different one.
-func (t *Tracker) Register(k Key) { t.setState(k, New, "") }
+func (t *Tracker) Register(k Key) { t.markUnsynced(k, New, "") }
 
 // Restore records, after Register, that the catalog had acknowledged the registration before this
 // agent restarted.
-func (t *Tracker) Restore(k Key) { t.setState(k, Changed, "") }
+func (t *Tracker) Restore(k Key) { t.markUnsynced(k, Changed, "") }
 
 // Reregister records that a client repeated a registration without a change. The client wants it in the catalog even if
 // others just removed it there, so the earlier acknowledgment no longer counts.
@@ -142,21 +142,21 @@ func (t *Tracker) Reregister(k Key) {
 		e.State, t.states[k] = New, New
 		t.unsynced[k] = e
 	default:
-		t.setState(k, Unverified, "")
+		t.markUnsynced(k, Unverified, "")
 	}
 }
 
 // Change records that a registration differs from the catalog.
 func (t *Tracker) Change(k Key) {
 	if t.states[k].Acknowledged() {
-		t.setState(k, Changed, "")
+		t.markUnsynced(k, Changed, "")
 	} else {
-		t.setState(k, New, "")
+		t.markUnsynced(k, New, "")
 	}
 }
 
 // Deregister records a deregistration. token authorizes it in the catalog; "" means the agent token.
-func (t *Tracker) Deregister(k Key, token string) { t.setState(k, Deleted, token) }
+func (t *Tracker) Deregister(k Key, token string) { t.markUnsynced(k, Deleted, token) }
 
 // Pending returns the entries that a sync must write to the catalog: first deregistrations, then
 // the node, services and checks, each kind sorted by id.
