@@ -71,15 +71,15 @@ func (r *auditRecord) captureBody(req *Request) {
 	}
 }
 
-// describeObjects returns the object names in the decoded body of an audited request, or "".
-func (m *Mux) describeObjects(x *exchange) string {
+// describeAuditedObjects returns the object names in the decoded body of an audited request, or "".
+func (m *Mux) describeAuditedObjects(x *exchange) string {
 	if !x.req.audited || x.req.decoded == nil || m.cfg.Describe == nil {
 		return ""
 	}
 	return m.cfg.Describe(x.route.Pattern, x.req.decoded)
 }
 
-func (r *auditRecord) recordResponse(a *encodedResponse) {
+func (r *auditRecord) finishWithResponse(a *encodedResponse) {
 	if r != nil {
 		r.Object, r.Status, r.Response = a.object, a.status, a.body
 		r.onFinish(&r.AuditEvent)

@@ -21,9 +21,9 @@ type ACLs interface {
 	CanReadAny(ctx context.Context, token string) bool
 }
 
-// authenticate determines the token that applies to the request. It does not look the token up: the handler does, on
+// selectToken determines the token that applies to the request. It does not look the token up: the handler does, on
 // the agent where it runs, and runHandlerFailClosed verifies that it did.
-func (m *Mux) authenticate(x *exchange) {
+func (m *Mux) selectToken(x *exchange) {
 	if x.wire != nil {
 		x.req.Options.Token = x.wire.Token // the agent that received the request has applied its default
 		return
@@ -34,7 +34,7 @@ func (m *Mux) authenticate(x *exchange) {
 	}
 	if inQuery {
 		m.log.Debug("a client sent its token in the query string; use the header X-Consul-Token instead",
-			"path", redactPath(x.req.Path), "from", x.req.RemoteAddr)
+			"path", redactACLPath(x.req.Path), "from", x.req.RemoteAddr)
 	}
 	x.req.Options.Token = token
 }
@@ -84,8 +84,8 @@ func (m *Mux) requireRelevantPermission(ctx context.Context, route *boundRoute, 
 	return m.cfg.ACLs.RequireAny(ctx, req.Options.Token, permissions)
 }
 
-// isAnonymous reports whether ACLs are enabled and the client sent no token.
-func (m *Mux) isAnonymous(r *http.Request) bool {
+// lacksTokenWithACLs reports whether ACLs are enabled and the client sent no token.
+func (m *Mux) lacksTokenWithACLs(r *http.Request) bool {
 	token, _ := extractToken(r.URL.Query(), r.Header)
 	return token == "" && m.cfg.ACLs != nil && m.cfg.ACLs.Enabled()
 }

@@ -29,8 +29,8 @@ type checkpoint struct {
 	inCache     bool // the query waits in the [Cache], not in a handler
 }
 
-// suspend returns the outcome of a blocking query that has no result yet. Waiting is left to the entry point.
-func (x *exchange) suspend(res result, inCache bool) outcome {
+// suspendedOutcome returns the outcome of a blocking query that has no result yet. Waiting is left to the entry point.
+func (x *exchange) suspendedOutcome(res result, inCache bool) outcome {
 	if res.restart {
 		return outcome{restart: true}
 	}
@@ -53,14 +53,14 @@ func (m *Mux) withParking(ctx context.Context, x *exchange) context.Context {
 	return query.WithParking(ctx, p)
 }
 
-// waitForChange blocks until a query from the local agent must be rerun.
-func (m *Mux) waitForChange(ctx context.Context, p *query.Parked) {
+// waitForParkedQuery blocks until a query from the local agent must be rerun.
+func (m *Mux) waitForParkedQuery(ctx context.Context, p *query.Parked) {
 	m.blocking.Add(1)
 	timer := time.NewTimer(time.Until(p.Until))
 	awaitChange(ctx, timer.C, p)
 	timer.Stop()
 	p.End()
-	m.endBlockingQuery()
+	m.decrementBlockingCount()
 }
 
 // awaitChange blocks until there is a change, ctx is done or timeout fires. It uses little stack if there are few
@@ -68,7 +68,7 @@ func (m *Mux) waitForChange(ctx context.Context, p *query.Parked) {
 func awaitChange(ctx context.Context, timeout <-chan time.Time, p *query.Parked) {
 	var c [8]<-chan struct{}
 	if len(p.Changes) > len(c) {
-		awaitManyChannels(ctx, p)
+		awaitChangeOnManyChannels(ctx, p)
 		return
 	}
 	i := 0
@@ -90,7 +90,7 @@ func awaitChange(ctx context.Context, timeout <-chan time.Time, p *query.Parked)
 	}
 }
 
-func awaitManyChannels(ctx context.Context, p *query.Parked) {
+func awaitChangeOnManyChannels(ctx context.Context, p *query.Parked) {
 	ctx, cancel := context.WithDeadline(ctx, p.Until)
 	defer cancel()
 	_ = p.Changes.WatchCtx(ctx) // the next read reports ctx's error

@@ -21,7 +21,7 @@ const (
 	defaultMaxBody = 1 << 20
 )
 
-func (r *boundRoute) maxBody() int64 {
+func (r *boundRoute) maxRequestBodyBytes() int64 {
 	switch {
 	case r.MaxBody > 0:
 		return r.MaxBody
@@ -56,7 +56,7 @@ func (m *Mux) receiveBody(x *exchange) *encodedResponse {
 // point.
 func (m *Mux) readBody(x *exchange) *encodedResponse {
 	r, route := x.r, x.route
-	limit := route.maxBody()
+	limit := route.maxRequestBodyBytes()
 	if limit == 0 || r.ContentLength == 0 {
 		return nil
 	}
@@ -66,8 +66,8 @@ func (m *Mux) readBody(x *exchange) *encodedResponse {
 	rc := http.NewResponseController(x.w)
 	// Clear the deadline after the body, because net/http keeps reading the connection to detect client disconnects.
 	defer func() { _ = rc.SetReadDeadline(time.Time{}) }() // fails only if the connection is closed
-	body, err := m.readWithLimit(rc, r, limit, func(ctx context.Context, n int64) error {
-		return m.reserveBodyBytes(ctx, x, n)
+	body, err := m.readBodyUpTo(rc, r, limit, func(ctx context.Context, n int64) error {
+		return m.reserveRequestBodyBytes(ctx, x, n)
 	})
 	switch {
 	case int64(len(body)) > limit:
@@ -97,8 +97,8 @@ func incompleteBodyMessage(received int, contentLength int64) string {
 	return fmt.Sprintf("Request body is incomplete, received %d of %d bytes; nothing was done", received, contentLength)
 }
 
-func bodyTooLargeResponse(prefix string, route *boundRoute) *encodedResponse {
-	s := fmt.Sprintf("%s, max size: %d bytes.", prefix, route.maxBody())
+func bodyTooLargeResponse(messagePrefix string, route *boundRoute) *encodedResponse {
+	s := fmt.Sprintf("%s, max size: %d bytes.", messagePrefix, route.maxRequestBodyBytes())
 	if route.MaxBodyKey != "" {
 		s += " See " + route.MaxBodyKey + " in the agent's configuration."
 	}
@@ -126,10 +126,10 @@ func flushAndDiscardBody(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// readWithLimit reads the body until it is complete or longer than limit, applying the idle timeout to each read. On
+// readBodyUpTo reads the body until it is complete or longer than limit, applying the idle timeout to each read. On
 // error it also returns the data received so far. The buffer grows with the data, regardless of Content-Length, as long
-// as grow allows it.
-func (m *Mux) readWithLimit(rc *http.ResponseController, r *http.Request, limit int64, grow func(context.Context, int64) error) ([]byte, error) {
+// as reserveBytes allows it.
+func (m *Mux) readBodyUpTo(rc *http.ResponseController, r *http.Request, limit int64, reserveBytes func(context.Context, int64) error) ([]byte, error) {
 	// One extra byte lets the read detect EOF.
 	size := limit
 	if r.ContentLength > 0 {
@@ -139,7 +139,7 @@ func (m *Mux) readWithLimit(rc *http.ResponseController, r *http.Request, limit 
 	for {
 		if len(body) == cap(body) {
 			capacity := min(int64(4*cap(body)), size+1)
-			if err := grow(r.Context(), capacity-int64(cap(body))); err != nil {
+			if err := reserveBytes(r.Context(), capacity-int64(cap(body))); err != nil {
 				return body, err
 			}
 			grown := make([]byte, len(body), capacity)
@@ -175,8 +175,8 @@ func (b *bodyReader) Read(p []byte) (int, error) {
 	return n, err
 }
 
-// finish is called after the handler. If the handler has not read the whole body, a closes the connection.
-func (b *bodyReader) finish(a *encodedResponse) {
+// closeConnIfUnread is called after the handler. If the handler has not read the whole body, a closes the connection.
+func (b *bodyReader) closeConnIfUnread(a *encodedResponse) {
 	_ = b.rc.SetReadDeadline(time.Time{}) // see readBody
 	if !b.sawEOF {
 		a.close, a.bodyUnread = true, true
@@ -199,8 +199,8 @@ type bodyQuota struct {
 	reservedBytes int64
 }
 
-// reserveBodyBytes accounts for n more bytes of the request's body, or returns the error that rejects the request.
-func (m *Mux) reserveBodyBytes(ctx context.Context, x *exchange, n int64) error {
+// reserveRequestBodyBytes accounts for n more bytes of the request's body, or returns the error that rejects the request.
+func (m *Mux) reserveRequestBodyBytes(ctx context.Context, x *exchange, n int64) error {
 	q := &x.quota
 	if q.reservedBytes == 0 {
 		if err := m.requireRelevantPermission(ctx, x.route, x.req); failure.Is(err, failure.PermissionDenied) {
@@ -209,7 +209,7 @@ func (m *Mux) reserveBodyBytes(ctx context.Context, x *exchange, n int64) error 
 			q.caller = "unix"
 		}
 	}
-	limit := max(maxClientBodyBytes, 2*x.route.maxBody())
+	limit := max(maxClientBodyBytes, 2*x.route.maxRequestBodyBytes())
 	if q.deniedErr != nil {
 		limit = maxDeniedBodyBytes
 	}

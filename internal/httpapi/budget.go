@@ -27,7 +27,7 @@ type responseBudget struct {
 	bytes          int64
 	bodies         map[any]*largeBody
 	oversized      *largeBody // the body above the limit; nil if there is none
-	transfers      map[*transfer]struct{}
+	transfers      map[*bodyTransfer]struct{}
 	lastStallCheck time.Time     // time of the last abortStalledTransfers
 	freed          chan struct{} // capacity one: signals that the total has decreased
 }
@@ -72,7 +72,7 @@ func (u *responseBudget) putBuffer(b *bytes.Buffer) {
 }
 
 func newResponseBudget(limit int64) *responseBudget {
-	return &responseBudget{limit: limit, bodies: map[any]*largeBody{}, transfers: map[*transfer]struct{}{}, freed: make(chan struct{}, 1)}
+	return &responseBudget{limit: limit, bodies: map[any]*largeBody{}, transfers: map[*bodyTransfer]struct{}{}, freed: make(chan struct{}, 1)}
 }
 
 // largeBody is a reference-counted body in the budget. The fields above ready are guarded by the budget's mutex.
@@ -87,8 +87,8 @@ type largeBody struct {
 	buffer *bytes.Buffer // owner of the bytes in shared, if set
 }
 
-// transfer is the transmission of a large body to one client.
-type transfer struct {
+// bodyTransfer is the transmission of a large body to one client.
+type bodyTransfer struct {
 	rc        http.ResponseController
 	start     time.Time
 	lastRead  atomic.Int64 // when the client last read, as an offset from start
@@ -97,7 +97,7 @@ type transfer struct {
 }
 
 // isStalled reports whether the client has stopped reading, or has read too slowly since the start.
-func (s *transfer) isStalled() bool {
+func (s *bodyTransfer) isStalled() bool {
 	elapsed, last := time.Since(s.start), time.Duration(s.lastRead.Load())
 	return elapsed-last > min(minStall+last, maxStall) || float64(s.bytesRead.Load()) < minReadRate*(elapsed-maxStall).Seconds()
 }
@@ -125,7 +125,7 @@ func (u *responseBudget) getOrEncodeBody(ctx context.Context, key any, size int,
 	}
 	defer func() {
 		if b.shared == nil {
-			b.removeFromIndex()
+			b.stopSharing()
 			defer b.release()
 		}
 		close(b.ready)
@@ -141,7 +141,7 @@ func (u *responseBudget) getOrEncodeBody(ctx context.Context, key any, size int,
 	if err := encode(b.buffer); err != nil {
 		return nil, err
 	}
-	b.resize(int64(b.buffer.Cap()))
+	b.setAccountedSize(int64(b.buffer.Cap()))
 	b.shared = NewSharedBody(b.buffer.Bytes())
 	return b, nil
 }
@@ -202,8 +202,8 @@ func (u *responseBudget) abortStalledTransfers() {
 	}
 }
 
-// trackBody counts an already encoded body; bodies that share the same bytes are counted once.
-func (u *responseBudget) trackBody(body []byte) *largeBody {
+// trackEncodedBody counts an already encoded body; bodies that share the same bytes are counted once.
+func (u *responseBudget) trackEncodedBody(body []byte) *largeBody {
 	key := any(&body[0])
 	u.mu.Lock()
 	defer u.mu.Unlock()
@@ -220,7 +220,7 @@ func (u *responseBudget) trackBody(body []byte) *largeBody {
 	return b
 }
 
-// largeBodyPool recycles the results of trackBody.
+// largeBodyPool recycles the results of trackEncodedBody.
 var largeBodyPool = sync.Pool{New: func() any { return new(largeBody) }}
 
 // reserveBytes reserves size bytes for a body that has not arrived yet. It waits for capacity until ctx is done.
@@ -229,15 +229,15 @@ func (u *responseBudget) reserveBytes(ctx context.Context, size int64) (*largeBo
 	return b, err
 }
 
-// removeFromIndex removes the body's key from the index, so that the next request encodes it again.
-func (b *largeBody) removeFromIndex() {
+// stopSharing removes the body's key from the index, so that the next request encodes it again.
+func (b *largeBody) stopSharing() {
 	b.budget.mu.Lock()
 	defer b.budget.mu.Unlock()
 	delete(b.budget.bodies, b.key)
 }
 
-// resize corrects the size of a body after it has been encoded.
-func (b *largeBody) resize(size int64) {
+// setAccountedSize corrects the size of a body after it has been encoded.
+func (b *largeBody) setAccountedSize(size int64) {
 	b.budget.mu.Lock()
 	defer b.budget.mu.Unlock()
 	if b.budget.oversized != b {
@@ -286,11 +286,11 @@ func (b *largeBody) release() {
 	}
 }
 
-var transferPool = sync.Pool{New: func() any { return new(transfer) }}
+var transferPool = sync.Pool{New: func() any { return new(bodyTransfer) }}
 
 // writeInChunks writes a large body in chunks. The client must read each chunk within idleTimeout.
 func (u *responseBudget) writeInChunks(w http.ResponseWriter, body []byte, idleTimeout time.Duration) {
-	s := transferPool.Get().(*transfer)
+	s := transferPool.Get().(*bodyTransfer)
 	s.rc, s.start = *http.NewResponseController(w), time.Now()
 	s.lastRead.Store(0)
 	s.bytesRead.Store(0)

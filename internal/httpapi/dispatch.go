@@ -28,7 +28,7 @@ func (m *Mux) dispatch(ctx context.Context, x *exchange) result {
 		w := x.placement()
 		// A resumed query continues here, even if this agent would no longer be the right one for a new request.
 		if w == Local || x.resumed != nil || m.cfg.Dispatcher.CanServeLocally(w, x.req.Options.Datacenter) {
-			res = m.handleRequest(ctx, x, w)
+			res = m.handleLocally(ctx, x, w)
 		} else {
 			res = m.forwardRequest(ctx, x)
 		}
@@ -88,7 +88,7 @@ func newResult(ctx context.Context, resp *Response, err error) result {
 	if p, ok := errors.AsType[*query.Parked](err); ok {
 		return result{parked: p}
 	}
-	return result{resp: resp, err: explainShutdown(ctx, err)}
+	return result{resp: resp, err: replaceErrorIfShuttingDown(ctx, err)}
 }
 
 // failureKind returns the kind of a failed result. A [StatusError] has none.

@@ -15,14 +15,14 @@
 //	     +-----------------------+-----------------------+
 //	     v
 //	matchRoute       path and method                                            match.go
-//	checkOrigin      may this sender use the route?                             origin.go
+//	rejectDisallowedSender      may this sender use the route?                             origin.go
 //	parseRequest     query string and options                                   parse.go
 //	authenticate     which token applies                                        authenticate.go
-//	applyLimits      read the body; count a blocking query                      limit.go
+//	readBodyAndApplyLimits      read the body; count a blocking query                      limit.go
 //	serveFromCache   ?cached and shared blocking queries; a hit skips dispatch  cache.go
 //	dispatch         one of:                                                    dispatch.go
 //	  forwardRequest   to ServeWire on another agent                            forward.go
-//	  handleRequest    rate and input limits, then Route.Handle in runHandler   handle.go
+//	  handleLocally    rate and input limits, then Route.Handle in runHandler   handle.go
 //	fallBackToCache  stale-if-error                                             cache.go
 //	suspend          a query that must block returns to the entry point         block.go
 //	encodeResult     the body                                                   encode.go

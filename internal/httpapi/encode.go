@@ -31,7 +31,7 @@ func (m *Mux) buildResponse(ctx context.Context, r *Request, route *boundRoute, 
 	case resp == nil:
 		return &encodedResponse{status: http.StatusOK, contentType: jsonType}
 	default:
-		a, err = m.encodeResponse(ctx, r, resp)
+		a, err = m.encodeResponseBody(ctx, r, resp)
 		switch {
 		case err != nil:
 			a = errorResponse(fmt.Errorf("encode answer: %w", err))
@@ -51,8 +51,8 @@ func (m *Mux) buildResponse(ctx context.Context, r *Request, route *boundRoute, 
 	return a
 }
 
-// encodeResponse encodes the body of resp.
-func (m *Mux) encodeResponse(ctx context.Context, r *Request, resp *Response) (*encodedResponse, error) {
+// encodeResponseBody encodes the body of resp.
+func (m *Mux) encodeResponseBody(ctx context.Context, r *Request, resp *Response) (*encodedResponse, error) {
 	a := &encodedResponse{status: resp.Status, contentType: resp.ContentType, stream: resp.Stream}
 	if a.status == 0 {
 		a.status = http.StatusOK
@@ -64,7 +64,7 @@ func (m *Mux) encodeResponse(ctx context.Context, r *Request, resp *Response) (*
 	case resp.Stream != nil:
 		return a, nil
 	case resp.Append != nil && resp.Size >= LargeBodyBytes:
-		return a, m.encodeLarge(ctx, a, r, resp)
+		return a, m.encodeLargeSharedBody(ctx, a, r, resp)
 	case resp.Append != nil:
 		a.pooled = bufferPool.Get().(*bytes.Buffer)
 		a.pooled.Reset()
@@ -90,8 +90,8 @@ func appendBodyTo(b *bytes.Buffer, resp *Response) {
 	*b = *bytes.NewBuffer(resp.Append(b.AvailableBuffer()))
 }
 
-// encodeLarge encodes a body of known size, once for all responses that share it.
-func (m *Mux) encodeLarge(ctx context.Context, a *encodedResponse, r *Request, resp *Response) (err error) {
+// encodeLargeSharedBody encodes a body of known size, once for all responses that share it.
+func (m *Mux) encodeLargeSharedBody(ctx context.Context, a *encodedResponse, r *Request, resp *Response) (err error) {
 	type name struct {
 		same            any
 		pretty, newline bool

@@ -40,7 +40,7 @@ func (m *Mux) forwardRequest(ctx context.Context, x *exchange) result {
 		return result{err: err}
 	}
 	if reservation != nil {
-		reservation.resize(int64(cap(resp.Body)))
+		reservation.setAccountedSize(int64(cap(resp.Body)))
 	}
 	a := responseFromWire(resp)
 	a.large, a.oversizeBytes = reservation, resp.Size
@@ -55,7 +55,7 @@ func (m *Mux) forwardOnce(ctx context.Context, x *exchange, request *WireRequest
 	ctx, cancel := context.WithTimeout(ctx, m.forwardTimeout(x.req))
 	defer cancel()
 	resp, err := m.cfg.Dispatcher.Forward(ctx, x.route.Where, x.req.Options.Datacenter, request)
-	return resp, explainShutdown(ctx, err)
+	return resp, replaceErrorIfShuttingDown(ctx, err)
 }
 
 // forwardTimeout returns the timeout for a forwarded request, which includes the wait of a blocking

@@ -38,9 +38,9 @@ func newGzipPool() gzipPool {
 	}
 }
 
-// compress returns the compressed body, which must be released after use, or nil if the body should
+// tryCompress returns the compressed body, which must be released after use, or nil if the body should
 // be sent uncompressed.
-func (p gzipPool) compress(body []byte) *gzipEncoder {
+func (p gzipPool) tryCompress(body []byte) *gzipEncoder {
 	select {
 	case p.slots <- struct{}{}:
 	default:

@@ -15,9 +15,9 @@ import (
 // request.
 const LineageParam = "ctl-lineage"
 
-// handleRequest serves the request on this agent, which satisfies placement w. A server also tells the agents and
+// handleLocally serves the request on this agent, which satisfies placement w. A server also tells the agents and
 // datacenters that watch it which cluster it belongs to, so that they notice when the cluster has been replaced.
-func (m *Mux) handleRequest(ctx context.Context, x *exchange, w Placement) result {
+func (m *Mux) handleLocally(ctx context.Context, x *exchange, w Placement) result {
 	req := x.req
 	reportCluster := m.cfg.ClusterID != nil && w != Local && x.fromAgent && req.Method == http.MethodGet
 	if reportCluster {
@@ -36,7 +36,7 @@ func (m *Mux) handleRequest(ctx context.Context, x *exchange, w Placement) resul
 		}
 	}
 	if res.err == nil {
-		res = m.admitAndRun(ctx, x)
+		res = m.admitAndRunHandler(ctx, x)
 	}
 	if reportCluster {
 		lines = appendHeaderLine(lines, api.ClusterHeader, m.cfg.ClusterID())
@@ -45,8 +45,8 @@ func (m *Mux) handleRequest(ctx context.Context, x *exchange, w Placement) resul
 	return res
 }
 
-// admitAndRun applies this server's limits and runs the handler, unless the primary datacenter must run it.
-func (m *Mux) admitAndRun(ctx context.Context, x *exchange) result {
+// admitAndRunHandler applies this server's limits and runs the handler, unless the primary datacenter must run it.
+func (m *Mux) admitAndRunHandler(ctx context.Context, x *exchange) result {
 	if m.cfg.Admit != nil && x.route.rateLimited && !x.fromAgent && x.resumed == nil {
 		if err := m.cfg.Admit(x.req.Method != http.MethodGet); err != nil {
 			return result{err: err}
@@ -64,7 +64,7 @@ func (m *Mux) admitAndRun(ctx context.Context, x *exchange) result {
 		}
 	}
 	res := m.runHandlerFailClosed(ctx, x)
-	res.object = m.describeObjects(x)
+	res.object = m.describeAuditedObjects(x)
 	return res
 }
 
@@ -73,7 +73,7 @@ func (m *Mux) admitAndRun(ctx context.Context, x *exchange) result {
 func (m *Mux) runHandlerFailClosed(ctx context.Context, x *exchange) (res result) {
 	defer func() {
 		if p := recover(); p != nil {
-			m.log.Error("handler panicked", "method", x.req.Method, "path", redactPath(x.req.Path),
+			m.log.Error("handler panicked", "method", x.req.Method, "path", redactACLPath(x.req.Path),
 				"panic", fmt.Sprint(p), "stack", string(debug.Stack()))
 			kind := failure.Internal
 			if x.req.Method != http.MethodGet {
@@ -109,7 +109,7 @@ func (m *Mux) runHandler(ctx context.Context, x *exchange) result {
 	for {
 		blocking := o.MinIndex > 0
 		wasDisabled := isServerRead && m.cfg.ACLs != nil && !m.cfg.ACLs.Enabled()
-		pinned := (blocking || route.Where == Local) && m.pinPermissions(ctx, x) // only Local routes can stream
+		pinned := (blocking || route.Where == Local) && m.recordPermissionsVersion(ctx, x) // only Local routes can stream
 
 		resp, err := route.Handle(ctx, x.req)
 		res := newResult(ctx, resp, err)
@@ -117,7 +117,7 @@ func (m *Mux) runHandler(ctx context.Context, x *exchange) result {
 		switch {
 		case pinned && err == nil && resp != nil && resp.Stream != nil:
 			guarded := *resp
-			guarded.Stream = m.guardStreamPermissions(o.Token, x.permissions, resp.Stream)
+			guarded.Stream = m.closeOnPermissionsChange(o.Token, x.permissions, resp.Stream)
 			return result{resp: &guarded}
 		case pinned && blocking && m.permissionsChanged(ctx, x):
 			// The token's permissions changed while the query was waiting.

@@ -46,7 +46,7 @@ func TestSegmentsRoundTrip(t *testing.T) {
 	} {
 		u := newResponseBudget(1 << 20)
 		sent := r
-		sent.sending = newInFlightBody(u.trackBody(r.Body))
+		sent.sending = newInFlightBody(u.trackEncodedBody(r.Body))
 		head, body, done := sent.Segments()
 		var decoded, taken WireResponse
 		if err := codec.Decode(append(head, body...), &decoded); err != nil {
@@ -73,7 +73,7 @@ func TestSegmentsRoundTrip(t *testing.T) {
 // TestUnsentBodiesAreReleased drops a message before it is encoded.
 func TestUnsentBodiesAreReleased(t *testing.T) {
 	u := newResponseBudget(1 << 20)
-	func() { _ = &WireResponse{sending: newInFlightBody(u.trackBody(make([]byte, LargeBodyBytes)))} }()
+	func() { _ = &WireResponse{sending: newInFlightBody(u.trackEncodedBody(make([]byte, LargeBodyBytes)))} }()
 	counted := func() int64 { u.mu.Lock(); defer u.mu.Unlock(); return u.bytes }
 	for end := time.Now().Add(time.Minute); counted() != 0 && time.Now().Before(end); runtime.Gosched() {
 		runtime.GC()

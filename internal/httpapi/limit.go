@@ -31,17 +31,17 @@ const (
 	maxDatacenterBytes = 256
 )
 
-// applyLimits reads a client's body within its limits, and counts a blocking query against this agent's limit. It
+// readBodyAndApplyLimits reads a client's body within its limits, and counts a blocking query against this agent's limit. It
 // returns the context for the remaining stages, or a rejection. The caller must call releaseLimits either way.
 //
-// The limits of the agent that runs the handler are applied there; see admitAndRun.
-func (m *Mux) applyLimits(ctx context.Context, x *exchange) (context.Context, *encodedResponse) {
+// The limits of the agent that runs the handler are applied there; see admitAndRunHandler.
+func (m *Mux) readBodyAndApplyLimits(ctx context.Context, x *exchange) (context.Context, *encodedResponse) {
 	if x.r != nil {
 		if rejection := m.receiveBody(x); rejection != nil {
 			return nil, rejection
 		}
 	}
-	if err := x.measureBody(); err != nil {
+	if err := x.measureAndCheckJSONDepth(); err != nil {
 		return nil, errorResponse(err)
 	}
 	if err := x.setDatacenterFromBody(); err != nil {
@@ -51,7 +51,7 @@ func (m *Mux) applyLimits(ctx context.Context, x *exchange) (context.Context, *e
 		return ctx, nil
 	}
 	if n := m.blocking.Add(1); x.resumed == nil && m.exceedsBlockingLimit(ctx, x.req, n) {
-		m.endBlockingQuery()
+		m.decrementBlockingCount()
 		return nil, errorResponse(failure.Newf(failure.RateLimited,
 			"too many blocking queries at this agent (limit %d)", m.cfg.MaxBlocking))
 	}
@@ -59,11 +59,11 @@ func (m *Mux) applyLimits(ctx context.Context, x *exchange) (context.Context, *e
 	return ctx, nil
 }
 
-// releaseLimits returns what applyLimits has reserved.
+// releaseLimits returns what readBodyAndApplyLimits has reserved.
 func (m *Mux) releaseLimits(x *exchange) {
 	if x.cancelBlocking != nil {
 		x.cancelBlocking()
-		m.endBlockingQuery()
+		m.decrementBlockingCount()
 	}
 	if x.quota.reservedBytes > 0 {
 		m.bodies.Release(x.quota.caller, x.quota.reservedBytes)
@@ -71,9 +71,9 @@ func (m *Mux) releaseLimits(x *exchange) {
 	x.cancelBlocking, x.quota = nil, bodyQuota{}
 }
 
-// measureBody counts the JSON elements in the request body. It returns an error if the body is nested too deeply for
+// measureAndCheckJSONDepth counts the JSON elements in the request body. It returns an error if the body is nested too deeply for
 // any decoder, including those of Route.DatacenterOf and Route.WhereOf.
-func (x *exchange) measureBody() error {
+func (x *exchange) measureAndCheckJSONDepth() error {
 	if x.route.RawBody {
 		return nil
 	}
@@ -146,15 +146,15 @@ func measureJSON(text []byte) (depth, elements int) {
 	return depth, elements
 }
 
-// exceedsBlockingLimit reports whether the nth blocking query must be rejected. Half of the limit is reserved for
-// callers that have some permission.
-func (m *Mux) exceedsBlockingLimit(ctx context.Context, req *Request, n int64) bool {
+// exceedsBlockingLimit reports whether a query that raises the number of blocking queries to blockingCount must be
+// rejected. Half of the limit is reserved for callers that have some permission.
+func (m *Mux) exceedsBlockingLimit(ctx context.Context, req *Request, blockingCount int64) bool {
 	limit := int64(m.cfg.MaxBlocking)
-	return n > limit ||
-		n > limit/2 && m.cfg.ACLs != nil && m.cfg.ACLs.RequireAny(ctx, req.Options.Token, anyRead) != nil
+	return blockingCount > limit ||
+		blockingCount > limit/2 && m.cfg.ACLs != nil && m.cfg.ACLs.RequireAny(ctx, req.Options.Token, anyRead) != nil
 }
 
-func (m *Mux) endBlockingQuery() { m.blocking.Add(-1) }
+func (m *Mux) decrementBlockingCount() { m.blocking.Add(-1) }
 
 // errStopping is the cancellation cause of contexts when this agent is shutting down.
 var errStopping = errors.New("the agent is shutting down")
@@ -176,8 +176,8 @@ func withCancelOnShutdown(ctx context.Context) (context.Context, context.CancelF
 	}
 }
 
-// explainShutdown replaces err, unless it is nil, if ctx was canceled because the agent is shutting down.
-func explainShutdown(ctx context.Context, err error) error {
+// replaceErrorIfShuttingDown replaces err, unless it is nil, if ctx was canceled because the agent is shutting down.
+func replaceErrorIfShuttingDown(ctx context.Context, err error) error {
 	if err != nil && errors.Is(context.Cause(ctx), errStopping) {
 		return failure.Wrap(failure.Unavailable, errStopping)
 	}

@@ -10,7 +10,7 @@ func TestSecretsInPathsAreNotLogged(t *testing.T) {
 		"/v1/acl/tokens":             "/v1/acl/tokens",
 		"/v1/kv/acl/a/b":             "/v1/kv/acl/a/b",
 	} {
-		if got := redactPath(path); got != want {
+		if got := redactACLPath(path); got != want {
 			t.Errorf("%s: got %s, want %s", path, got, want)
 		}
 	}

@@ -48,7 +48,7 @@ func (o optionParser) parseOptions(q url.Values, h http.Header, route *Route, di
 	if err := parseCacheControl(h, &opts); err != nil {
 		return opts, err
 	}
-	return opts, parseWait(q, &opts)
+	return opts, parseBlockingParams(q, &opts)
 }
 
 // queryForForwarding returns the raw query string that conveys opts to another agent, including values added by this
@@ -126,7 +126,7 @@ func (o optionParser) parseConsistencyMode(q url.Values, discovery bool, opts *q
 	return nil
 }
 
-func parseWait(q url.Values, opts *query.Options) error {
+func parseBlockingParams(q url.Values, opts *query.Options) error {
 	if v := q.Get("wait"); v != "" {
 		d, err := time.ParseDuration(v)
 		if err != nil || d < 0 {

@@ -28,10 +28,10 @@ const (
 // forwardedHeaders.
 const maxForwardedHeaders = 32
 
-// checkOrigin rejects a request whose sender is not allowed to use its route, whatever its token.
-func (m *Mux) checkOrigin(x *exchange) *encodedResponse {
+// rejectDisallowedSender rejects a request whose sender is not allowed to use its route, whatever its token.
+func (m *Mux) rejectDisallowedSender(x *exchange) *encodedResponse {
 	if x.r != nil {
-		return m.rejectDisallowedWrite(x.r)
+		return m.rejectWriteByAddress(x.r)
 	}
 	if err := checkWireOrigin(x.wire, x.route); err != nil {
 		return errorResponse(err)
@@ -55,16 +55,16 @@ func checkWireOrigin(w *WireRequest, route *boundRoute) error {
 		reason = "only servers may send this request"
 	case strings.Count(w.Header, "\n") > maxForwardedHeaders:
 		return failure.Newf(failure.BadRequest, "a forwarded request has more than %d headers", maxForwardedHeaders)
-	case route.Public && int64(len(w.Body)) > route.maxBody():
-		return failure.Newf(failure.TooLarge, "the body has %d bytes, the limit is %d", len(w.Body), route.maxBody())
+	case route.Public && int64(len(w.Body)) > route.maxRequestBodyBytes():
+		return failure.Newf(failure.TooLarge, "the body has %d bytes, the limit is %d", len(w.Body), route.maxRequestBodyBytes())
 	default:
 		return nil
 	}
 	return failure.Newf(failure.PermissionDenied, "%s: %s %s: %s", failure.TextPermissionDenied, route.Method, route.Pattern, reason)
 }
 
-// rejectDisallowedWrite returns an error response for a write from outside AllowWriteFrom, or nil.
-func (m *Mux) rejectDisallowedWrite(r *http.Request) *encodedResponse {
+// rejectWriteByAddress returns an error response for a write from outside AllowWriteFrom, or nil.
+func (m *Mux) rejectWriteByAddress(r *http.Request) *encodedResponse {
 	if len(m.cfg.AllowWriteFrom) == 0 || r.Method == http.MethodGet {
 		return nil
 	}

@@ -30,9 +30,9 @@ func parkableConn(r *http.Request) (*httpserver.ParkableConn, *checkpoint) {
 	return conn, resumed
 }
 
-// parkConnection parks the request's connection. It returns false if the request must wait on its goroutine or the
+// tryParkConnection parks the request's connection. It returns false if the request must wait on its goroutine or the
 // agent is shutting down; the caller must then rerun the request.
-func (m *Mux) parkConnection(conn *httpserver.ParkableConn, w http.ResponseWriter, r *http.Request, out outcome) bool {
+func (m *Mux) tryParkConnection(conn *httpserver.ParkableConn, w http.ResponseWriter, r *http.Request, out outcome) bool {
 	if !conn.BeginPark(out.parked.Changes) {
 		out.parked.End()
 		return false
@@ -85,7 +85,7 @@ func (q parkedRequest) parkUntilChange(p *query.Parked, next *checkpoint) {
 		Continue: func(c *parking.Change) { q.resumeAndRespond(next, c) },
 		End: func() {
 			end()
-			q.mux.endBlockingQuery()
+			q.mux.decrementBlockingCount()
 		},
 	})
 }
@@ -100,9 +100,9 @@ func (q parkedRequest) resumeAndRespond(prev *checkpoint, change *parking.Change
 		}
 	}()
 	defer context.AfterFunc(q.conn.Context, func() { _ = q.conn.Close() })() // even if the client does not read
-	if s := q.coalescedResponse(prev, change); s != nil {
+	if s := q.runOnceForIdenticalRequests(prev, change); s != nil {
 		m.logRequest(q.conn.Context, "request finished", http.MethodGet, s.path, q.conn.RemoteAddr().String(), s.resp, prev.start)
-		q.setDeadline()
+		q.setWriteDeadline()
 		_, err := q.conn.Write(s.bytes)
 		s.route.observe.Observe(s.resp.status, time.Since(prev.start))
 		q.reuseOrCloseConn(err == nil && !s.close)
@@ -110,7 +110,7 @@ func (q parkedRequest) resumeAndRespond(prev *checkpoint, change *parking.Change
 	}
 	r, cancel, err := q.parseHTTPRequest()
 	if err != nil {
-		q.returnToServer(prev) // net/http reports the error
+		q.returnToNetHTTP(prev) // net/http reports the error
 		return
 	}
 	defer cancel()
@@ -122,13 +122,13 @@ func (q parkedRequest) resumeAndRespond(prev *checkpoint, change *parking.Change
 		q.parkUntilChange(out.parked, out.resume)
 	case out.parked != nil:
 		out.parked.End()
-		q.returnToServer(out.resume)
+		q.returnToNetHTTP(out.resume)
 	case out.restart:
-		q.returnToServer(nil)
+		q.returnToNetHTTP(nil)
 	case out.resp.stream != nil:
-		q.returnToServer(prev)
+		q.returnToNetHTTP(prev)
 	default:
-		q.setDeadline()
+		q.setWriteDeadline()
 		m.respondToClient(&x, out.resp)
 		q.reuseOrCloseConn(w.Finish() && !r.Close && !out.resp.close)
 	}
@@ -141,14 +141,14 @@ func newDetachedExchange(w http.ResponseWriter, r *http.Request, resumed *checkp
 	return x
 }
 
-// returnToServer hands the request back to net/http, which passes it to ServeHTTP on a goroutine that may block. The
+// returnToNetHTTP hands the request back to net/http, which passes it to ServeHTTP on a goroutine that may block. The
 // request starts over if resumed is nil.
-func (q parkedRequest) returnToServer(resumed *checkpoint) {
+func (q parkedRequest) returnToNetHTTP(resumed *checkpoint) {
 	q.conn.ReturnToServer(slices.Concat(q.raw, q.pipelined), resumed)
 }
 
-// setDeadline limits the time the client has to read a response. Large responses set their own deadlines.
-func (q parkedRequest) setDeadline() {
+// setWriteDeadline limits the time the client has to read a response. Large responses set their own deadlines.
+func (q parkedRequest) setWriteDeadline() {
 	_ = q.conn.SetWriteDeadline(time.Now().Add(q.mux.cfg.BodyIdleTimeout)) // fails only if the connection is closed
 }
 
@@ -186,9 +186,9 @@ type sharedResponse struct {
 	close bool
 }
 
-// coalescedResponse returns the response to all requests that are identical to q and waited for the same change. It
+// runOnceForIdenticalRequests returns the response to all requests that are identical to q and waited for the same change. It
 // returns nil if each must run separately, because the request is still waiting or its response is large.
-func (q parkedRequest) coalescedResponse(prev *checkpoint, change *parking.Change) *sharedResponse {
+func (q parkedRequest) runOnceForIdenticalRequests(prev *checkpoint, change *parking.Change) *sharedResponse {
 	m := q.mux
 	if change == nil || m.cfg.Audit != nil && m.cfg.Audit.Reads {
 		return nil

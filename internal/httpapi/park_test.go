@@ -482,7 +482,7 @@ func TestManyChannels(t *testing.T) {
 			m := new(Mux)
 			wait := func(ctx context.Context) time.Duration {
 				began := time.Now()
-				m.waitForChange(ctx, p)
+				m.waitForParkedQuery(ctx, p)
 				return time.Since(began)
 			}
 			if got := wait(t.Context()); got != time.Hour {

@@ -13,9 +13,9 @@ import (
 // permissionsCheckInterval is how often the permissions of streaming clients are rechecked.
 const permissionsCheckInterval = 2 * time.Second
 
-// pinPermissions records the token's permissions in x; a resumed request keeps those of its first run. It returns false
+// recordPermissionsVersion records the token's permissions in x; a resumed request keeps those of its first run. It returns false
 // if they are unknown, in which case the handler rejects the token.
-func (m *Mux) pinPermissions(ctx context.Context, x *exchange) bool {
+func (m *Mux) recordPermissionsVersion(ctx context.Context, x *exchange) bool {
 	if m.cfg.PermissionsVersion == nil {
 		return false
 	}
@@ -26,17 +26,17 @@ func (m *Mux) pinPermissions(ctx context.Context, x *exchange) bool {
 	return err == nil
 }
 
-// permissionsChanged reports whether the token was deleted, or has other permissions than pinPermissions recorded.
+// permissionsChanged reports whether the token was deleted, or has other permissions than recordPermissionsVersion recorded.
 func (m *Mux) permissionsChanged(ctx context.Context, x *exchange) bool {
 	current, err := m.cfg.PermissionsVersion(ctx, x.req.Options.Token, false)
 	return err != nil || current != x.permissions
 }
 
-// guardStreamPermissions wraps stream so that it is closed when the token's permissions change. The client can reopen
-// it with the new permissions.
-func (m *Mux) guardStreamPermissions(token string, before any, stream func(context.Context, io.Writer) error) func(context.Context, io.Writer) error {
+// closeOnPermissionsChange wraps stream so that it is closed when the token's permissions differ from initialVersion.
+// The client can reopen it with the new permissions.
+func (m *Mux) closeOnPermissionsChange(token string, initialVersion any, stream func(context.Context, io.Writer) error) func(context.Context, io.Writer) error {
 	return func(ctx context.Context, w io.Writer) (err error) {
-		_ = RunUntilPermissionsChange(ctx, m.cfg.PermissionsVersion, token, before, func(ctx context.Context) error { // the client only sees the stream close
+		_ = RunUntilPermissionsChange(ctx, m.cfg.PermissionsVersion, token, initialVersion, func(ctx context.Context) error { // the client only sees the stream close
 			err = stream(ctx, w)
 			return err
 		})

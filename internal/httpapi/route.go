@@ -164,14 +164,14 @@ func newRouteTable(routes []Route, metrics Metrics) (*routeTable, error) {
 		}
 		e.internal = r.Internal
 		label := strings.ReplaceAll(strings.TrimPrefix(e.prefix+e.suffix, "/"), "/", "_")
-		e.methods = append(e.methods, boundRoute{Route: r, observe: metrics.Route(r.Method, label), rateLimited: isRateLimited(&r)})
+		e.methods = append(e.methods, boundRoute{Route: r, observe: metrics.Route(r.Method, label), rateLimited: countsTowardRateLimit(&r)})
 		e.allow += "," + r.Method
 	}
 	return t, nil
 }
 
-// isRateLimited reports whether requests for r count toward a server's rate limits.
-func isRateLimited(r *Route) bool {
+// countsTowardRateLimit reports whether requests for r count toward a server's rate limits.
+func countsTowardRateLimit(r *Route) bool {
 	return r.Where != Local && !r.Internal && !strings.HasPrefix(r.Pattern, "/v1/status/") && !strings.HasPrefix(r.Pattern, "/v1/operator/")
 }
 

@@ -13,16 +13,16 @@ func (m *Mux) runStages(ctx context.Context, x *exchange) outcome {
 	if rejection := m.matchRoute(x); rejection != nil {
 		return outcome{resp: rejection}
 	}
-	if rejection := m.checkOrigin(x); rejection != nil {
+	if rejection := m.rejectDisallowedSender(x); rejection != nil {
 		return outcome{resp: rejection}
 	}
 	if rejection := m.parseRequest(x); rejection != nil {
 		return outcome{resp: rejection}
 	}
-	m.authenticate(x)
+	m.selectToken(x)
 
 	defer m.releaseLimits(x)
-	ctx, rejection := m.applyLimits(ctx, x)
+	ctx, rejection := m.readBodyAndApplyLimits(ctx, x)
 	if rejection != nil {
 		return outcome{resp: rejection}
 	}
@@ -33,7 +33,7 @@ func (m *Mux) runStages(ctx context.Context, x *exchange) outcome {
 		res = m.fallBackToCache(x, res)
 	}
 	if res.parked != nil || res.restart {
-		return x.suspend(res, inCache) // block
+		return x.suspendedOutcome(res, inCache) // block
 	}
 	return outcome{resp: m.encodeResult(ctx, x, res)}
 }
@@ -60,7 +60,7 @@ func (m *Mux) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 			m.respondToClient(&x, out.resp)
 			return
 		}
-		if m.parkConnection(conn, w, r, out) {
+		if m.tryParkConnection(conn, w, r, out) {
 			return // parkedRequest.resumeAndRespond continues after a change
 		}
 		// The connection cannot be parked, so the blocking query runs again and waits in its handler.
@@ -76,7 +76,7 @@ func (m *Mux) ServeWire(ctx context.Context, w *WireRequest) *WireResponse {
 	a := m.runStages(ctx, &x).resp
 	resp := m.respondToAgent(ctx, &x, a)
 	if a.large == nil && len(a.body) >= LargeBodyBytes {
-		a.large = m.budget.trackBody(a.body)
+		a.large = m.budget.trackEncodedBody(a.body)
 	}
 	if a.large != nil {
 		resp.sending = newInFlightBody(a.large)
@@ -112,7 +112,7 @@ func (m *Mux) Do(ctx context.Context, w *WireRequest) *WireResponse {
 			return &WireResponse{Status: http.StatusServiceUnavailable}
 		}
 		// The blocking query runs again after a change or its timeout.
-		m.waitForChange(ctx, out.parked)
+		m.waitForParkedQuery(ctx, out.parked)
 		resumed = out.resume
 	}
 }
@@ -141,7 +141,7 @@ type exchange struct {
 	req      *Request
 	rawQuery string // for forwarding
 
-	// Set by applyLimits.
+	// Set by readBodyAndApplyLimits.
 	quota          bodyQuota
 	streamedBody   *bodyReader        // see Route.StreamBody
 	elements       int                // JSON elements in the body; see measureJSON

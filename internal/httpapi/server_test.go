@@ -161,7 +161,7 @@ func TestContentLengthIsNotPreallocated(t *testing.T) {
 		t.Fatal(err)
 	}
 	r.ContentLength = 1 << 30
-	body, err := m.readWithLimit(http.NewResponseController(&discardWriter{}), r, 1<<30, func(context.Context, int64) error { return nil })
+	body, err := m.readBodyUpTo(http.NewResponseController(&discardWriter{}), r, 1<<30, func(context.Context, int64) error { return nil })
 	if err != nil || len(body) != 3 || cap(body) > smallBodyBytes+1 {
 		t.Errorf("read %d bytes into %d: %v", len(body), cap(body), err)
 	}

@@ -29,10 +29,10 @@ func (s *SharedBody) Size() int {
 	return size
 }
 
-// compressOnce returns the compressed body, or the body itself if all compressors are busy or
+// gzipOnceOrRaw returns the compressed body, or the body itself if all compressors are busy or
 // compression does not make it smaller. It is compressed once; concurrent callers wait for the
 // result.
-func (s *SharedBody) compressOnce(p gzipPool) []byte {
+func (s *SharedBody) gzipOnceOrRaw(p gzipPool) []byte {
 	if done := s.gzip.Load(); done != nil {
 		return *done
 	}
@@ -41,7 +41,7 @@ func (s *SharedBody) compressOnce(p gzipPool) []byte {
 	if done := s.gzip.Load(); done != nil {
 		return *done
 	}
-	gz := p.compress(s.raw)
+	gz := p.tryCompress(s.raw)
 	if gz == nil {
 		return s.raw
 	}

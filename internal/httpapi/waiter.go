@@ -43,6 +43,6 @@ func (w *Waiter) Wait(ctx context.Context) bool {
 	}
 	p := w.parked
 	w.parked = nil
-	w.mux.waitForChange(ctx, p)
+	w.mux.waitForParkedQuery(ctx, p)
 	return true
 }

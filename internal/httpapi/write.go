@@ -28,10 +28,10 @@ const (
 func (m *Mux) respondToClient(x *exchange, a *encodedResponse) {
 	r := x.r
 	if x.streamedBody != nil {
-		x.streamedBody.finish(a)
+		x.streamedBody.closeConnIfUnread(a)
 	}
 	a.adjustErrorForClient(r.Method)
-	x.audit.recordResponse(a)
+	x.audit.finishWithResponse(a)
 	m.logRequest(r.Context(), "request finished", r.Method, r.URL.Path, r.RemoteAddr, a, x.start)
 	m.writeResponse(x.w, r, a)
 	if x.route != nil {
@@ -89,8 +89,8 @@ func (f *headerSetter) set(key, value string) {
 	f.h[key] = f.values[n-1 : n : n]
 }
 
-// forEachHeader calls set for every header derived from the response's fields.
-func (a *encodedResponse) forEachHeader(set func(key, value string)) {
+// forEachDerivedHeader calls set for every header derived from the response's fields.
+func (a *encodedResponse) forEachDerivedHeader(set func(key, value string)) {
 	if a.contentType != "" {
 		set("Content-Type", a.contentType)
 	}
@@ -129,7 +129,7 @@ func (a *encodedResponse) forEachHeader(set func(key, value string)) {
 // encodeHeaderLines encodes the response's headers for forwarding.
 func (a *encodedResponse) encodeHeaderLines() string {
 	b := make([]byte, 0, 256)
-	a.forEachHeader(func(key, value string) { b = appendHeaderLine(b, key, value) })
+	a.forEachDerivedHeader(func(key, value string) { b = appendHeaderLine(b, key, value) })
 	for key, values := range a.header {
 		for _, v := range values {
 			b = appendHeaderLine(b, key, v)
@@ -145,7 +145,7 @@ func (m *Mux) writeResponse(w http.ResponseWriter, r *http.Request, a *encodedRe
 	h := w.Header()
 	m.setStaticHeaders(h)
 	f := headerSetter{h: h, values: make([]string, 0, 8)}
-	a.forEachHeader(f.set)
+	a.forEachDerivedHeader(f.set)
 	if _, browser := r.Header["Accept-Language"]; browser {
 		f.set("Cache-Control", "no-store") // values and tokens must not remain on the browser's disk
 	}
@@ -164,15 +164,15 @@ func (m *Mux) writeResponse(w http.ResponseWriter, r *http.Request, a *encodedRe
 	}
 	body := a.body
 	if len(body) >= LargeBodyBytes && a.large == nil {
-		a.large = m.budget.trackBody(body)
+		a.large = m.budget.trackEncodedBody(body)
 	}
 	if len(body) >= minGzipBytes && acceptsGzip(r.Header) && h["Content-Encoding"] == nil {
 		if a.shared != nil {
-			body = a.shared.compressOnce(m.gzips)
+			body = a.shared.gzipOnceOrRaw(m.gzips)
 			if a.large != nil && a.large.shared == a.shared && len(body) != len(a.body) {
-				a.large.resize(int64(cap(a.body) + len(body)))
+				a.large.setAccountedSize(int64(cap(a.body) + len(body)))
 			}
-		} else if gz := m.gzips.compress(body); gz != nil {
+		} else if gz := m.gzips.tryCompress(body); gz != nil {
 			defer m.gzips.release(gz)
 			body = gz.out.Bytes()
 		}
@@ -205,7 +205,7 @@ func (m *Mux) writeStream(w http.ResponseWriter, r *http.Request, a *encodedResp
 	defer cancel()
 	ctx, cancelStream := context.WithCancel(ctx)
 	out := &streamWriter{w: w, rc: http.NewResponseController(w), idleTimeout: m.cfg.BodyIdleTimeout, onError: cancelStream}
-	if acceptsGzip(r.Header) && a.contentType != GzipType && !m.isAnonymous(r) { // a compressor takes almost a megabyte
+	if acceptsGzip(r.Header) && a.contentType != GzipType && !m.lacksTokenWithACLs(r) { // a compressor takes almost a megabyte
 		w.Header().Set("Content-Encoding", "gzip")
 		out.gz = newStreamGzip(w)
 	}
@@ -306,7 +306,7 @@ func (s *streamWriter) close() {
 
 // logRequest logs a response before it is sent; internal errors are logged at level Error. The
 // query is never logged, because it may contain a token.
-func (m *Mux) logRequest(ctx context.Context, msg, method, path, from string, a *encodedResponse, start time.Time) {
+func (m *Mux) logRequest(ctx context.Context, msg, method, path, remoteAddr string, a *encodedResponse, start time.Time) {
 	level := slog.LevelDebug
 	if a.failed && a.kind == failure.Internal {
 		level = slog.LevelError
@@ -315,7 +315,7 @@ func (m *Mux) logRequest(ctx context.Context, msg, method, path, from string, a 
 		return
 	}
 	attrs := []slog.Attr{
-		slog.String("method", method), slog.String("path", redactPath(path)), slog.String("from", from),
+		slog.String("method", method), slog.String("path", redactACLPath(path)), slog.String("from", remoteAddr),
 		slog.Int("status", a.status), slog.Duration("latency", time.Since(start)),
 	}
 	if a.failed {
@@ -324,9 +324,9 @@ func (m *Mux) logRequest(ctx context.Context, msg, method, path, from string, a 
 	m.log.LogAttrs(ctx, level, msg, attrs...)
 }
 
-// redactPath returns path in a form that is safe to log. IDs are removed from token paths: old clients send secrets
+// redactACLPath returns path in a form that is safe to log. IDs are removed from token paths: old clients send secrets
 // there, and users mistake secrets for accessors.
-func redactPath(path string) string {
+func redactACLPath(path string) string {
 	const acl = "/v1/acl/"
 	if kind, id, _ := strings.Cut(strings.TrimPrefix(path, acl), "/"); id != "" && strings.HasPrefix(path, acl) {
 		return acl + kind + "/…"

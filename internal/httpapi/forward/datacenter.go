@@ -87,8 +87,8 @@ func (f *Forwarder) markUnresponsiveServers(ctx context.Context, pool *rpc.Pool,
 // confirmTimeout is how quickly a remote server must respond to override gossip.
 const confirmTimeout = 3 * time.Second
 
-// confirmRemote reports whether a server of another datacenter responds. The handshake proves its datacenter.
-func (f *Forwarder) confirmRemote(ctx context.Context, s gossip.Server) bool {
+// probeRemoteServer reports whether a server of another datacenter responds. The handshake proves its datacenter.
+func (f *Forwarder) probeRemoteServer(ctx context.Context, s gossip.Server) bool {
 	pool := f.probes.ForDatacenter(s.Datacenter)
 	responds := f.respondsToProbe(ctx, pool, s.Addr, confirmTimeout)
 	if !responds {

@@ -46,16 +46,16 @@ func (f *Forwarder) failOverIfLeaderless(ctx context.Context, dc, addr string, r
 		return
 	}
 	if isBlockingQuery(req) { // the server has waited for a leader already
-		f.startFailover(dc, addr, 0).waitForResult(ctx)
+		f.startFailoverSearch(dc, addr, 0).waitForResult(ctx)
 	} else {
-		f.startFailover(dc, addr, electionGrace)
+		f.startFailoverSearch(dc, addr, electionGrace)
 	}
 }
 
-// startFailover probes the other servers in dc in the background, and prefers the first one that knows a leader. If
+// startFailoverSearch probes the other servers in dc in the background, and prefers the first one that knows a leader. If
 // none does, the server at addr stays in use: during an election, the next in the list may be the failed leader. It
 // also stays in use if grace is not 0 and it knows a leader after that time.
-func (f *Forwarder) startFailover(dc, addr string, grace time.Duration) *failoverSearch {
+func (f *Forwarder) startFailoverSearch(dc, addr string, grace time.Duration) *failoverSearch {
 	f.searches.mu.Lock()
 	defer f.searches.mu.Unlock()
 	if s := f.searches.latest[addr]; s != nil && time.Since(s.start) < searchInterval {
@@ -96,9 +96,9 @@ func (s *failoverSearch) waitForResult(ctx context.Context) bool {
 	}
 }
 
-// findServerWithLeader probes all servers but the one at except, and returns the address of the first that names a
+// findServerWithLeader probes all servers but the one at skipAddr, and returns the address of the first that names a
 // leader, or "".
-func (f *Forwarder) findServerWithLeader(dc string, servers []gossip.Server, except string) string {
+func (f *Forwarder) findServerWithLeader(dc string, servers []gossip.Server, skipAddr string) string {
 	timeout := wanProbe.timeout
 	if f.isLocalDC(dc) {
 		timeout = lanProbe.timeout
@@ -108,7 +108,7 @@ func (f *Forwarder) findServerWithLeader(dc string, servers []gossip.Server, exc
 	found := make(chan string, len(servers))
 	var probes sync.WaitGroup
 	for _, s := range servers {
-		if s.Addr == except {
+		if s.Addr == skipAddr {
 			continue
 		}
 		probes.Go(func() {
@@ -126,17 +126,17 @@ func (f *Forwarder) findServerWithLeader(dc string, servers []gossip.Server, exc
 	return <-found
 }
 
-// sendWrite sends a client agent's write to the server at addr. If the network drops the server's packets while another
+// sendWriteWithFailover sends a client agent's write to the server at addr. If the network drops the server's packets while another
 // server has a leader, later requests go there, and the write fails after about 3 s instead of when its connection
 // times out. It then fails as OutcomeUnknown, or as Unavailable if it was never sent.
-func (f *Forwarder) sendWrite(ctx context.Context, addr string, req *httpapi.WireRequest) (*httpapi.WireResponse, error) {
+func (f *Forwarder) sendWriteWithFailover(ctx context.Context, addr string, req *httpapi.WireRequest) (*httpapi.WireResponse, error) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	late := time.AfterFunc(lanProbe.delay, func() {
 		for {
 			silent := !f.respondsToProbe(ctx, f.cfg.Pool, addr, lanProbe.timeout) && ctx.Err() == nil
 			// The second probe has a longer timeout, because the write may still succeed on a busy server.
-			if silent && f.startFailover("", addr, 0).waitForResult(ctx) && !f.respondsToProbe(ctx, f.cfg.Pool, addr, wanProbe.timeout) {
+			if silent && f.startFailoverSearch("", addr, 0).waitForResult(ctx) && !f.respondsToProbe(ctx, f.cfg.Pool, addr, wanProbe.timeout) {
 				cancel(errUnresponsive)
 			}
 			if !backoff.Sleep(ctx, writeProbeInterval) {

@@ -107,7 +107,7 @@ func New(cfg Config) *Forwarder {
 	}
 	f := &Forwarder{cfg: cfg, start: time.Now(), send: Send, isConnected: (*rpc.Pool).Ready}
 	if cfg.ConfirmRemote {
-		f.probes, route.Probe = cfg.Pool.Clone(), f.confirmRemote
+		f.probes, route.Probe = cfg.Pool.Clone(), f.probeRemoteServer
 	}
 	f.router = routing.New(route)
 	return f
@@ -190,7 +190,7 @@ func (f *Forwarder) Forward(ctx context.Context, _ httpapi.Placement, dc string,
 		}
 	}
 	if f.cfg.Server == nil {
-		return f.sendToAnyServer(ctx, dc, req) // the server knows the leader and the other datacenters
+		return f.sendViaLocalDCServer(ctx, dc, req) // the server knows the leader and the other datacenters
 	}
 	if !f.isLocalDC(dc) {
 		if f.cfg.TokenForRemoteDC != nil {
@@ -201,7 +201,7 @@ func (f *Forwarder) Forward(ctx context.Context, _ httpapi.Placement, dc string,
 		dc = strings.ToLower(dc)
 		if key, ok := sharedWatchKey(dc, req); ok && !httpapi.HasBackgroundRetry(ctx) {
 			reqCopy := *req // may be used after this call has returned
-			return f.shared.joinOrSend(ctx, key, func(ctx context.Context) (*httpapi.WireResponse, error) {
+			return f.shared.sendCoalesced(ctx, key, func(ctx context.Context) (*httpapi.WireResponse, error) {
 				return f.sendToDatacenter(ctx, dc, &reqCopy)
 			})
 		}
@@ -214,8 +214,8 @@ func (f *Forwarder) Forward(ctx context.Context, _ httpapi.Placement, dc string,
 	return f.sendToLeader(ctx, leader, addr, req)
 }
 
-// sendToAnyServer sends req, which targets datacenter dc, to any server in the local datacenter.
-func (f *Forwarder) sendToAnyServer(ctx context.Context, dc string, req *httpapi.WireRequest) (*httpapi.WireResponse, error) {
+// sendViaLocalDCServer sends req, which targets datacenter dc, to any server in the local datacenter.
+func (f *Forwarder) sendViaLocalDCServer(ctx context.Context, dc string, req *httpapi.WireRequest) (*httpapi.WireResponse, error) {
 	server, err := f.router.Pick("")
 	if err != nil {
 		return nil, f.noServersError(ctx)
@@ -224,9 +224,9 @@ func (f *Forwarder) sendToAnyServer(ctx context.Context, dc string, req *httpapi
 	if server.Status == gossip.StatusFailed && !f.isConnected(f.cfg.Pool, server.Addr) && !httpapi.HasBackgroundRetry(ctx) {
 		return nil, f.noServersError(ctx)
 	}
-	send := f.sendToLocalServer
+	send := f.sendWithinDatacenter
 	if req.IsWrite() {
-		send = f.sendWrite
+		send = f.sendWriteWithFailover
 	}
 	resp, err := send(ctx, server.Addr, req)
 	if shouldTryNextServer(resp, err) {

@@ -9,17 +9,17 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/failure"
 )
 
-// sendToLeader sends req to the local datacenter's leader, whose Raft ID is leader. If another server replaces a leader
-// that has lost power or network, a write to it fails as OutcomeUnknown; otherwise its connection would stay open for
-// 15 seconds.
-func (f *Forwarder) sendToLeader(ctx context.Context, leader, addr string, req *httpapi.WireRequest) (*httpapi.WireResponse, error) {
+// sendToLeader sends req to the local datacenter's leader, whose Raft ID is leaderID. If another server replaces a
+// leader that has lost power or network, a write to it fails as OutcomeUnknown; otherwise its connection would stay
+// open for 15 seconds.
+func (f *Forwarder) sendToLeader(ctx context.Context, leaderID, addr string, req *httpapi.WireRequest) (*httpapi.WireResponse, error) {
 	if !req.IsWrite() {
-		return f.sendToLocalServer(ctx, addr, req)
+		return f.sendWithinDatacenter(ctx, addr, req)
 	}
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	late := time.AfterFunc(lanProbe.delay, func() {
-		if f.awaitLeaderReplaced(ctx, leader, addr) {
+		if f.awaitLeaderReplaced(ctx, leaderID, addr) {
 			cancel(errUnresponsive)
 		}
 	})
@@ -33,11 +33,11 @@ func (f *Forwarder) sendToLeader(ctx context.Context, leader, addr string, req *
 
 // awaitLeaderReplaced blocks until another server is the leader and the old leader does not respond to a probe. It
 // returns false if ctx is done first.
-func (f *Forwarder) awaitLeaderReplaced(ctx context.Context, leader, addr string) bool {
+func (f *Forwarder) awaitLeaderReplaced(ctx context.Context, oldLeaderID, addr string) bool {
 	again := time.NewTicker(lanProbe.delay)
 	defer again.Stop()
 	for ctx.Err() == nil {
-		if now, _, _ := f.cfg.Server.Leader(); now != "" && now != leader && !f.respondsToProbe(ctx, f.cfg.Pool, addr, lanProbe.timeout) {
+		if now, _, _ := f.cfg.Server.Leader(); now != "" && now != oldLeaderID && !f.respondsToProbe(ctx, f.cfg.Pool, addr, lanProbe.timeout) {
 			return ctx.Err() == nil
 		}
 		select {

@@ -40,17 +40,17 @@ var errUnresponsive = errors.New("the server does not answer")
 
 func isBlockingQuery(req *httpapi.WireRequest) bool { return strings.Contains(req.RawQuery, "index=") }
 
-// sendToLocalServer sends req to a server in the local datacenter. If the server responds to neither a read nor a
+// sendWithinDatacenter sends req to a server in the local datacenter. If the server responds to neither a read nor a
 // probe, it fails as Unavailable, so that the read is retried on another server. Writes and blocking queries keep
 // waiting.
 //
 // If the network drops all packets to a host, a connection to it stays open for 15 seconds, and gossip takes several
 // seconds to notice.
-func (f *Forwarder) sendToLocalServer(ctx context.Context, addr string, req *httpapi.WireRequest) (*httpapi.WireResponse, error) {
+func (f *Forwarder) sendWithinDatacenter(ctx context.Context, addr string, req *httpapi.WireRequest) (*httpapi.WireResponse, error) {
 	return f.sendWithLivenessProbe(ctx, f.cfg.Pool, addr, req, lanProbe)
 }
 
-// sendWithLivenessProbe is sendToLocalServer for a server in any datacenter; pool holds the connections to it.
+// sendWithLivenessProbe is sendWithinDatacenter for a server in any datacenter; pool holds the connections to it.
 func (f *Forwarder) sendWithLivenessProbe(ctx context.Context, pool *rpc.Pool, addr string, req *httpapi.WireRequest, p probePolicy) (*httpapi.WireResponse, error) {
 	if isBlockingQuery(req) || req.IsWrite() {
 		return f.send(ctx, pool, addr, req)

@@ -47,7 +47,7 @@ func TestUnresponsiveServer(t *testing.T) {
 					}
 				}
 				began := time.Now()
-				_, err := f.sendToLocalServer(t.Context(), "10.0.0.1:8300", c.req)
+				_, err := f.sendWithinDatacenter(t.Context(), "10.0.0.1:8300", c.req)
 				if took := time.Since(began); took != c.took || failure.KindOf(err) != c.kind {
 					t.Errorf("ended after %v with %v, want %v and the kind %s", took, err, c.took, c.kind)
 				}

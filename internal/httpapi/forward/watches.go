@@ -52,9 +52,9 @@ func sharedWatchKey(dc string, r *httpapi.WireRequest) (watchKey, bool) {
 	return watchKey{dc, r.Path, r.RawQuery, r.Header, r.Token, r.MaxResponseBytes, r.Pretty}, true
 }
 
-// joinOrSend returns the response to a blocking query. The first of several identical queries calls send, whose context
+// sendCoalesced returns the response to a blocking query. The first of several identical queries calls send, whose context
 // is canceled when no query is waiting any more.
-func (w *watchGroup) joinOrSend(ctx context.Context, k watchKey, send func(context.Context) (*httpapi.WireResponse, error)) (*httpapi.WireResponse, error) {
+func (w *watchGroup) sendCoalesced(ctx context.Context, k watchKey, send func(context.Context) (*httpapi.WireResponse, error)) (*httpapi.WireResponse, error) {
 	w.mu.Lock()
 	r := w.waiting[k]
 	if r == nil {

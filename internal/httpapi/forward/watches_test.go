@@ -50,7 +50,7 @@ func TestEqualBlockingReadsShareOneRequest(t *testing.T) {
 						var resp *httpapi.WireResponse
 						var err error
 						if key, ok := sharedWatchKey("dc2", c.req(n)); ok {
-							resp, err = w.joinOrSend(t.Context(), key, send)
+							resp, err = w.sendCoalesced(t.Context(), key, send)
 						} else {
 							resp, err = send(t.Context())
 						}
@@ -87,7 +87,7 @@ func TestSharedReadIsCanceledWithLastClient(t *testing.T) {
 		results := make(chan error, 2)
 		for _, ctx := range []context.Context{first, second} {
 			go func() {
-				_, err := w.joinOrSend(ctx, watchKey{}, send)
+				_, err := w.sendCoalesced(ctx, watchKey{}, send)
 				results <- err
 			}()
 			synctest.Wait()

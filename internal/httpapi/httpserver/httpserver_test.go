@@ -121,7 +121,7 @@ func TestOnlyFailedHandshakesAreReported(t *testing.T) {
 		"http: panic serving 10.0.0.1:80: boom":                         "",
 	} {
 		got := ""
-		New(Config{OnTLSError: func(peer string, err error) { got = peer + "|" + err.Error() }}).errorLog().Print(line)
+		New(Config{OnTLSError: func(peer string, err error) { got = peer + "|" + err.Error() }}).newNetHTTPErrorLog().Print(line)
 		if got != want {
 			t.Errorf("log line %q: reported %q, want %q", line, got, want)
 		}

@@ -108,7 +108,7 @@ func (s *Server) Run(ctx context.Context, ready func()) error {
 		ReadHeaderTimeout: s.cfg.ReadHeaderTimeout,
 		IdleTimeout:       s.cfg.IdleTimeout,
 		MaxHeaderBytes:    s.cfg.MaxHeaderBytes,
-		ErrorLog:          s.errorLog(),
+		ErrorLog:          s.newNetHTTPErrorLog(),
 		Protocols:         new(http.Protocols),
 		HTTP2:             &http.HTTP2Config{MaxConcurrentStreams: maxStreams},
 		BaseContext:       func(net.Listener) context.Context { return requests },
@@ -168,7 +168,7 @@ func (s *Server) Run(ctx context.Context, ready func()) error {
 const cancelGrace = time.Second
 
 // shutdownGracefully stops hs in steps: by draining, then by canceling requests, then by closing connections.
-func (s *Server) shutdownGracefully(hs *http.Server, lot *parking.Lot, cancel context.CancelFunc) {
+func (s *Server) shutdownGracefully(hs *http.Server, lot *parking.Lot, cancelRequests context.CancelFunc) {
 	graceful, done := context.WithTimeout(context.Background(), s.cfg.DrainTimeout)
 	defer done()
 	// Shutdown waits for the Lot without a timeout.
@@ -176,7 +176,7 @@ func (s *Server) shutdownGracefully(hs *http.Server, lot *parking.Lot, cancel co
 		return
 	}
 	s.cfg.Logger.Warn("requests did not end in time, cancelling them", "timeout", s.cfg.DrainTimeout)
-	cancel()
+	cancelRequests()
 	graceCtx, done := context.WithTimeout(context.Background(), cancelGrace)
 	defer done()
 	if hs.Shutdown(graceCtx) != nil {

@@ -140,7 +140,7 @@ func (c *Conn) Read(b []byte) (int, error) {
 
 // Close implements net.Conn.
 func (c *Conn) Close() error {
-	defer c.completeReturn()
+	defer c.markReturnedToServer()
 	return c.Conn.Close()
 }
 
@@ -222,7 +222,7 @@ func (l *Lot) addParkedConn(c *Conn, w Wait, awaitRequest bool) bool {
 		return false
 	}
 	c.polled = true
-	c.timer = time.AfterFunc(time.Until(w.Until), func() { l.handleTimeout(id) })
+	c.timer = time.AfterFunc(time.Until(w.Until), func() { l.resumeAfterTimeout(id) })
 	return true
 }
 
@@ -249,7 +249,7 @@ func (l *Lot) enqueueForAccept(c *Conn, buffered []byte, state any) {
 
 // MarkRequestRead must be called when net/http has read a request from the connection, whether or not a handler serves
 // it.
-func (c *Conn) MarkRequestRead() { c.completeReturn() }
+func (c *Conn) MarkRequestRead() { c.markReturnedToServer() }
 
 // TakeResumeState returns the state passed to ReturnToServer for the connection's first request, and nil afterwards.
 // Only the handler of a request on this connection may call it.
@@ -259,8 +259,8 @@ func (c *Conn) TakeResumeState() any {
 	return state
 }
 
-// completeReturn marks the connection as back in net/http, at most once.
-func (c *Conn) completeReturn() {
+// markReturnedToServer marks the connection as back in net/http, at most once.
+func (c *Conn) markReturnedToServer() {
 	if c.returning.CompareAndSwap(true, false) {
 		c.CancelPark()
 	}
@@ -291,8 +291,8 @@ func (l *Lot) closeParkedConn(c *Conn) {
 	_ = c.Conn.Close() // nothing is lost
 }
 
-// handleTimeout resumes a connection whose wait has timed out.
-func (l *Lot) handleTimeout(id uint64) {
+// resumeAfterTimeout resumes a connection whose wait has timed out.
+func (l *Lot) resumeAfterTimeout(id uint64) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if c := l.parked[id]; c != nil {
@@ -328,13 +328,13 @@ func (l *Lot) resumeConn(c *Conn, change *Change) {
 
 // handlePollEvent is called when a client has disconnected, or has sent the request that its connection was waiting
 // for.
-func (l *Lot) handlePollEvent(id uint64, request bool) {
+func (l *Lot) handlePollEvent(id uint64, hasRequest bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	c := l.parked[id]
 	switch {
 	case c == nil:
-	case request:
+	case hasRequest:
 		l.removeParkedConn(c)
 		c.wait = Wait{}
 		l.enqueueForAccept(c, nil, nil)
