@@ -27,8 +27,8 @@ type clusterHistory struct {
 // maxIgnoredClockSkew is below the resolution of the times on screen.
 const maxIgnoredClockSkew = 500 * time.Millisecond
 
-// newClusterHistory returns the history up to until, after which the dashboard watched the cluster itself. received is
-// the local time of the server's response.
+// newClusterHistory returns the history up to until, after which the dashboard watched the cluster itself. receivedAt
+// is the local time of the server's response.
 func newClusterHistory(resp *tuiapi.ChangesResponse, receivedAt, until time.Time) *clusterHistory {
 	skew := resp.Now.Sub(receivedAt)
 	if resp.Now.IsZero() || skew.Abs() < maxIgnoredClockSkew {
@@ -113,7 +113,7 @@ func (h *clusterHistory) MemberStateSince(name string) (since time.Time, exact b
 	return h.lastChangeTime(len(h.changes), tuiapi.MemberChange, name)
 }
 
-// lastChangeTime returns the time of node's last change of the given kind before change i.
+// lastChangeTime returns the time of node's last change of the given kind before index beforeChange.
 func (h *clusterHistory) lastChangeTime(beforeChange int, kind, node string) (at time.Time, exact bool) {
 	for _, c := range slices.Backward(h.changes[:beforeChange]) {
 		if c.Kind == kind && c.Node == node && c.After != "" {
@@ -138,7 +138,7 @@ func (h *clusterHistory) EventsSince(since time.Time, limit int) []source.Event 
 // minLeaderlessDuration is how long the cluster must be without a leader for that to be a separate event.
 const minLeaderlessDuration = time.Second
 
-// eventForChange returns the event for change i. Its Text is empty if the change is not worth showing.
+// eventForChange returns the event for a change. Its Text is empty if the change is not worth showing.
 func (h *clusterHistory) eventForChange(changeIndex int) source.Event {
 	c := &h.changes[changeIndex]
 	e := source.Event{At: c.Time, Kind: source.EventRaft, Severity: source.Info, Object: c.Node}
@@ -184,7 +184,8 @@ func (h *clusterHistory) eventForChange(changeIndex int) source.Event {
 	return e
 }
 
-// involvesInitialCheckStatus reports whether change i enters or leaves the status that a new check has before its first run.
+// involvesInitialCheckStatus reports whether a change enters or leaves the status that a new check has before its first
+// run.
 func (h *clusterHistory) involvesInitialCheckStatus(changeIndex int) bool {
 	c, was := &h.changes[changeIndex], h.priorHistories[changeIndex]
 	if c.Before == "" {
@@ -193,7 +194,7 @@ func (h *clusterHistory) involvesInitialCheckStatus(changeIndex int) bool {
 	return was.Complete && len(was.Entries) == 1 && was.Entries[0].Status == api.Critical && was.Entries[0].Output == ""
 }
 
-// checkBeforeChange returns the check of change i as it was before the change, with the given status. later is a more
+// checkBeforeChange returns a change's check as it was before the change, with the given status. newerRow is a more
 // recent row with more details, or nil.
 func (h *clusterHistory) checkBeforeChange(changeIndex int, newerRow *source.Check, status string) *source.Check {
 	c := h.changes[changeIndex]
@@ -218,7 +219,8 @@ func (h *clusterHistory) checkBeforeChange(changeIndex int, newerRow *source.Che
 	return row
 }
 
-// mergeCheckHistories merges a check's observed history, which may be nil, with the recorded entries after since.
+// mergeCheckHistories merges a check's observed history, which may be nil, with the entries recorded after
+// recordedAfter.
 func mergeCheckHistories(observed, recorded *source.History, recordedAfter time.Time) *source.History {
 	if observed == nil {
 		return recorded

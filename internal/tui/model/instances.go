@@ -65,7 +65,7 @@ func (s *instancesSection) streamTopics(in source.Interest) []Topic {
 		return &listReceiver[source.Instance]{decode: api.DecodeInstance, key: instanceKey,
 			replaceAll: func(rows []*source.Instance) { s.set(service, rows, false) },
 			put:        func(r *source.Instance) { s.put(service, r) },
-			remove:     func(instanceID string) { s.remove(service, instanceID) }}
+			remove:     func(rowKey string) { s.remove(service, rowKey) }}
 	}, s.markFailed}}
 }
 
@@ -111,8 +111,8 @@ func (s *instancesSection) put(service string, r *source.Instance) {
 	s.markChanged()
 }
 
-func (s *instancesSection) remove(service, instanceID string) {
-	if s.service == service && s.rows.Remove(instanceID) != nil {
+func (s *instancesSection) remove(service, rowKey string) {
+	if s.service == service && s.rows.Remove(rowKey) != nil {
 		s.markChanged()
 	}
 }

@@ -108,7 +108,7 @@ func formatServiceSplits(service string, splits json.RawMessage) (all []string) 
 }
 
 // appendSettingSummary appends the name and value of each setting that is set; for lists, it appends their length.
-// length tracks the size of the summary.
+// totalLen tracks the size of the summary.
 func appendSettingSummary(settings []string, name string, value json.RawMessage, totalLen *int) []string {
 	text := string(value)
 	switch {

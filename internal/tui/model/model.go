@@ -84,8 +84,8 @@ func (m *Model) SetInterest(in source.Interest) {
 	}
 }
 
-// appendCheckHistory appends c's status to its history and sets c.History. changed means that c previously had another
-// status or did not exist.
+// appendCheckHistory appends c's status to its history and sets c.History. isTransition means that c previously had
+// another status or did not exist.
 func (m *Model) appendCheckHistory(c *source.Check, isTransition bool) {
 	key := checkKey(c)
 	h := m.histories[key]

@@ -199,7 +199,7 @@ func (r *historyRewinder) undoHealthChange(changeIndex int, c *tuiapi.Change) {
 	}
 }
 
-// addInstanceCount adds n to the service's count for status.
+// addInstanceCount adds delta to the service's count for status.
 func addInstanceCount(s *source.Service, status string, delta int) {
 	switch status {
 	case api.Critical:
@@ -213,7 +213,7 @@ func addInstanceCount(s *source.Service, status string, delta int) {
 	}
 }
 
-// rewindNodeCheckCounts updates a node's counts after a check has been reverted from status to c.Before.
+// rewindNodeCheckCounts updates a node's counts after a check has been reverted from undoneStatus to c.Before.
 func (r *historyRewinder) rewindNodeCheckCounts(c *tuiapi.Change, undoneStatus string) {
 	cur := r.nodes[c.Node]
 	if cur == nil {

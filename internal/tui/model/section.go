@@ -152,7 +152,7 @@ func (p *sectionBase) resetLoadStatus() {
 	p.markChanged()
 }
 
-// readLoop reads data repeatedly until ctx is canceled. At most one reader per name is running.
+// readLoop reads data repeatedly until ctx is canceled. At most one loop per name is running.
 type readLoop struct {
 	name string
 	Run  func(ctx context.Context)

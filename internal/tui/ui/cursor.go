@@ -15,7 +15,7 @@ type cursor struct {
 	width   int  // number of columns when last drawn
 }
 
-// resize sets the size of the visible part in a list of n lines.
+// resize sets the size of the list's visible part.
 func (c *cursor) resize(width, height, numLines int) {
 	c.width = width
 	if c.size == 0 {
@@ -27,26 +27,26 @@ func (c *cursor) resize(width, height, numLines int) {
 	}
 }
 
-// lineAtPoint returns the line at a position in the last render of an n-line list, where y is 1 for the first visible
-// line. ok is false outside the lines.
+// lineAtPoint returns the line at a position in the last render, where y is 1 for the first visible line. ok is false
+// outside the lines.
 func (c *cursor) lineAtPoint(x, y, numLines int) (line int, ok bool) {
 	line = c.top + y - 1
 	return line, x < c.width && y >= 1 && y <= c.size && line < numLines
 }
 
-// relocateSelection updates the cursor for a list of n lines with the given IDs. exists reports whether the selected
-// object is in the data, even if hidden. If possible, the object stays on the same screen line, unless the first line
-// is visible, in which case that stays visible.
-func (c *cursor) relocateSelection(numLines int, idAt func(i int) string, exists func(idAt string) bool) {
+// relocateSelection updates the cursor for a list of numLines lines with the given IDs. exists reports whether the
+// selected object is in the data, even if hidden. If possible, the object stays on the same screen line, unless the
+// first line is visible, in which case that stays visible.
+func (c *cursor) relocateSelection(numLines int, id func(i int) string, exists func(id string) bool) {
 	if c.id == "" && !c.moved && numLines > 0 {
-		c.id, c.line, c.shown = idAt(0), 0, true
+		c.id, c.line, c.shown = id(0), 0, true
 	}
 	line := c.line - c.top
 	c.shown = false
 	if c.id != "" {
-		if c.line < numLines && idAt(c.line) == c.id {
+		if c.line < numLines && id(c.line) == c.id {
 			c.shown = true
-		} else if i := findLineByID(numLines, idAt, c.id, c.line); i >= 0 {
+		} else if i := findLineByID(numLines, id, c.id, c.line); i >= 0 {
 			c.line, c.shown = i, true
 			if c.top > 0 {
 				c.top = i - line
@@ -83,8 +83,8 @@ func (c *cursor) clampAndScrollIntoView(numLines int) {
 	c.top = max(0, min(c.top, numLines-size))
 }
 
-// moveBy selects the line d lines below, or above. If no object is selected, the first movement only
-// selects the current line, so that the operator sees the selection before acting on it.
+// moveBy selects the line delta lines below, or above. If no object is selected, the first movement only selects the
+// current line, so that the operator sees the selection before acting on it.
 func (c *cursor) moveBy(delta, numLines int, idAt func(i int) string) {
 	if numLines == 0 {
 		return
@@ -129,7 +129,7 @@ func (c *cursor) handleMovement(a Action, numLines int, idAt func(i int) string)
 	return true
 }
 
-// scrollBy moves the visible part by d lines. The selection only moves if it would become invisible.
+// scrollBy moves the visible part by delta lines. The selection only moves if it would become invisible.
 func (c *cursor) scrollBy(delta, numLines int, idAt func(i int) string) {
 	top := max(0, min(c.top+delta, numLines-max(1, c.size)))
 	if !c.shown {

@@ -419,8 +419,8 @@ func (t *Table[T]) View(th *Theme, width, height int) []string {
 	return out
 }
 
-// cellsAndGrowWidths returns the cells of the rows from first to last, and widens columns if necessary.
-// Columns never become narrower, so that the table does not change while it is scrolled.
+// cellsAndGrowWidths returns the cells of the rows in [firstRow, endRow), and widens columns if necessary. Columns
+// never become narrower, so that the table does not change while it is scrolled.
 func (t *Table[T]) cellsAndGrowWidths(firstRow, endRow int) []Cell {
 	n := len(t.columns)
 	cells := make([]Cell, max(0, endRow-firstRow)*n)

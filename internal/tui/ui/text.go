@@ -128,7 +128,7 @@ func Spaces(n int) string {
 	return strings.Repeat(" ", n)
 }
 
-// writePadded writes s in exactly n cells: truncated, or padded on the right or, if right is set, on the left.
+// writePadded writes s in exactly width cells: truncated, or padded on the right or, if alignRight is set, on the left.
 func writePadded(b *strings.Builder, s string, width int, alignRight bool, ellipsis string) {
 	w := Width(s)
 	if w > width {

@@ -231,7 +231,7 @@ func (t *Tree) collapseBranch(id string) {
 	t.rebuildLines()
 }
 
-// isInsideBranch reports whether line i is inside the branch on line branch.
+// isInsideBranch reports whether line lineIndex is inside the branch on branchLine.
 func (t *Tree) isInsideBranch(lineIndex, branchLine int) bool {
 	if lineIndex <= branchLine || lineIndex >= len(t.flat) {
 		return false
