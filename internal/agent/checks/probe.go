@@ -315,3 +315,8 @@ func (r *Runner) newUDPProbe(d *Definition) probe {
 		return api.Passing, fmt.Sprintf("UDP connect %s: Success", d.UDP)
 	}
 }
+
+// newOSServiceProbe queries the operating system's service manager.
+func newOSServiceProbe(d *Definition) probe {
+	return func(ctx context.Context) (string, string) { return queryOSService(ctx, d.OSService) }
+}

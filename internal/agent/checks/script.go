@@ -56,8 +56,3 @@ func statusForExitCode(code int) string {
 		return api.Critical
 	}
 }
-
-// newOSServiceProbe queries the operating system's service manager.
-func newOSServiceProbe(d *Definition) probe {
-	return func(ctx context.Context) (string, string) { return queryOSService(ctx, d.OSService) }
-}
