@@ -1,8 +1,8 @@
 // Command openapi generates the OpenAPI 3.1 description of the HTTP API.
 //
-//	go run ./scripts/gen/openapi API RIGHTS OUTPUT
+//	go run ./scripts/gen/openapi API PERMISSIONS OUTPUT
 //
-// API is api.txt, which explains its own format, and RIGHTS lists the ACL permissions that each route requires. The
+// API is api.txt, which explains its own format, and PERMISSIONS lists the ACL permissions that each route requires. The
 // command fails if an agent route has no operation in API, or if an operation has no route.
 package main
 
@@ -18,7 +18,7 @@ import (
 
 func main() {
 	if len(os.Args) != 4 {
-		fmt.Fprintln(os.Stderr, "usage: gen API RIGHTS OUTPUT")
+		fmt.Fprintln(os.Stderr, "usage: gen API PERMISSIONS OUTPUT")
 		os.Exit(1)
 	}
 	if err := generateSpec(os.Args[1], os.Args[2], os.Args[3]); err != nil {

@@ -290,7 +290,8 @@ func rejectConflictingParams(r *httpapi.Request, params ...string) error {
 	return nil
 }
 
-// parseUintParam parses an unsigned integer parameter; a missing one is zero.
+// parseUintParam parses an unsigned integer parameter; a missing one is zero. A malformed one results in status
+// 500, as in Consul.
 func parseUintParam(r *httpapi.Request, param string) (uint64, error) {
 	if !r.Has(param) {
 		return 0, nil
