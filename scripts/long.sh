@@ -31,7 +31,7 @@ containers  go test ./internal/test/e2e/container -count=1 -timeout=30m -v -dock
 packages    ./scripts/packages.sh                             # deb, rpm and apk in clean root directories, with systemd and OpenRC, as root on Debian
 grpc        go test ./internal/test/compat/programs -run=TestIntegrationGRPC -count=1 -v -languages    # gRPC programs in Go, Python and JavaScript that call each other without a proxy
 browser     ./scripts/browser.sh goals                        # speed and memory of the web UI with 5,000 services, on an idle machine
-faults      go test ./internal/test/compat/programs -run=TestProxiesUnderFaults -count=1 -timeout=1h -v -faults=20 -connections=1000    # 1,000 connections through proxies while agents are killed and certificates replaced
+faults      go test ./internal/test/compat/programs -run=TestIntegrationProxiesUnderFaults -count=1 -timeout=1h -v -faults=20 -connections=1000    # 1,000 connections through proxies while agents are killed and certificates replaced
 denial      go test ./internal/test/compat/programs -run=TestIntegrationMySQLThroughProxies -count=5 -v -denial=1s    # an intention ends a connection to MariaDB within a second, on a quiet machine
 proxy       go run ./internal/test/bench/cmd proxy -rounds 5        # the built-in proxy beside HAProxy: streams, new connections and memory
 conformance go test ./internal/test/compat/conformance -count=1 -timeout=1h -all    # all tests of the official Go client, some minutes

@@ -26,8 +26,8 @@ import (
 )
 
 var (
-	faultRounds      = flag.Int("faults", 1, "number of times that TestProxiesUnderFaults repeats its faults")
-	faultConnections = flag.Int("connections", 200, "number of long-lived connections in TestProxiesUnderFaults")
+	faultRounds      = flag.Int("faults", 1, "number of times that TestIntegrationProxiesUnderFaults repeats its faults")
+	faultConnections = flag.Int("connections", 200, "number of long-lived connections in TestIntegrationProxiesUnderFaults")
 )
 
 // leafTTL is the default validity of leaf certificates, and shortLeafTTL their apparent validity to an agent whose
@@ -37,10 +37,10 @@ const (
 	shortLeafTTL = 5 * time.Second
 )
 
-// TestProxiesUnderFaults continuously queries MariaDB through a pair of proxies, over both long-lived and new
+// TestIntegrationProxiesUnderFaults continuously queries MariaDB through a pair of proxies, over both long-lived and new
 // connections. Meanwhile the upstream's agent is killed and restarted, certificates are renewed before they expire, and
 // the root is rotated. No connection may break or be refused.
-func TestProxiesUnderFaults(t *testing.T) {
+func TestIntegrationProxiesUnderFaults(t *testing.T) {
 	near, far := shared.client(), startClientAgent(t, "faults", nil)
 	database := newMySQL(t)
 	database.host = far.host()
