@@ -59,8 +59,8 @@ type requester struct {
 // requestTimeout limits requests to the agent, which itself waits up to ten seconds for a leader.
 const requestTimeout = 30 * time.Second
 
-// executeActionsCmd returns a command that executes an effect's actions. draft is the file whose text they write, or
-// "".
+// executeActionsCmd returns a command that executes an effect's actions. draftFile is the file whose text they write,
+// or "".
 func executeActionsCmd(feed source.Feed, e page.Effect, draftFile string) tea.Cmd {
 	return func() tea.Msg {
 		timeout := requestTimeout

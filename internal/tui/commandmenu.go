@@ -137,7 +137,7 @@ func (m *commandMenu) recentItems() []*ui.Item {
 	return out
 }
 
-// argumentItems returns the arguments of the command word that match partial.
+// argumentItems returns the arguments of the named command that match partial.
 func argumentItems(commands []menuCommand, commandName, partial string) []*ui.Item {
 	q := ui.ParseQuery(partial)
 	var out []*ui.Item

@@ -31,7 +31,7 @@ type Session struct {
 	Close func()
 }
 
-// commandEnviron returns the environment that connects a command to the same cluster through the agent at address.
+// commandEnviron returns the environment that connects a command to the same cluster through the agent at agentAddr.
 func (s *Session) commandEnviron(agentAddr string) []string {
 	env := append(os.Environ(), s.Environ...)
 	if agentAddr != "" {

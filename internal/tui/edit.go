@@ -133,7 +133,7 @@ func (e *editor) saveEditedText(msg draftReadMsg) (page.Effect, tea.Cmd) {
 	return msg.edit.Saved(text), nil
 }
 
-// removeDraftIfSaved removes a draft after its text was written to the cluster, unless the write failed with err.
+// removeDraftIfSaved removes a draft after its text was written to the cluster, unless the write failed with saveErr.
 func (e *editor) removeDraftIfSaved(draft string, saveErr error) tea.Cmd {
 	if draft == "" {
 		return nil

@@ -27,7 +27,7 @@ func openHelpDialog(env *page.Env, p page.Page) page.Effect {
 	}
 }
 
-// shortcutItems returns the available actions that match text. Word-prefix matches come before substring matches;
+// shortcutItems returns the available actions that match query. Word-prefix matches come before substring matches;
 // within each group, the page's hints come first.
 func shortcutItems(env *page.Env, hints []ui.Hint, pageTitle, query string) []*ui.Item {
 	q := ui.ParseQuery(query)

@@ -53,8 +53,7 @@ func PrintOnce(ctx context.Context, c Config, w io.Writer, output OutputFormat, 
 	return iostreams.WriteStyled(w, []byte(strings.TrimRight(strings.Join(lines, "\n"), "\n ")+"\n"))
 }
 
-// collapseBlankLines collapses each run of lines that are empty or contain only the column separator rule into one
-// line.
+// collapseBlankLines collapses each run of lines that are empty or contain only columnSeparator into one line.
 func collapseBlankLines(lines []string, columnSeparator string) []string {
 	kept, filler := lines[:0:0], false
 	for _, l := range lines {

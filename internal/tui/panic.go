@@ -29,8 +29,8 @@ func (f *PanicCollector) Report(value any, stack []byte) {
 	}
 }
 
-// writeReportAndError writes the panic report and returns the error for Run. If it cannot write a file, it writes the report
-// to w.
+// writeReportAndError writes the panic report and returns the error for Run. If it cannot write a file, it writes the
+// report to fallback.
 func (f recoveredPanic) writeReportAndError(dir, version string, fallback io.Writer) error {
 	text := fmt.Sprintf("%s %s/%s %s\n\n%v\n\n%s", version, runtime.GOOS, runtime.GOARCH, runtime.Version(), f.value, f.stack)
 	file, err := writePanicReport(dir, text)

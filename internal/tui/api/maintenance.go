@@ -16,8 +16,8 @@ import (
 // NodeClientFunc returns a client for a node's agent.
 type NodeClientFunc func(node string) (*Client, error)
 
-// setMaintenance sets the maintenance mode of a node, or of an instance on it if service is not "". Only the node's own
-// agent can do this. The agent that c is connected to forwards the request if the node allows remote operations;
+// setMaintenance sets the maintenance mode of a node, or of an instance on it if serviceID is not "". Only the node's
+// own agent can do this. The agent that c is connected to forwards the request if the node allows remote operations;
 // otherwise the request is sent directly, using nodeClient. If no agent runs on the node, maintenance is disabled in
 // the catalog, as by ctl drain -undo, and note says so, for appending to the result.
 func (c *Client) setMaintenance(ctx context.Context, agent source.Agent, nodeClient NodeClientFunc, node, serviceID string, enable bool, reason string) (note string, err error) {

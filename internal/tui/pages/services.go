@@ -290,7 +290,7 @@ func doInstanceAction(env *page.Env, a ui.Action, selected, all []*source.Instan
 	}
 }
 
-// describeRemainingInstances describes the service's instances that remain after rows are removed. all is nil if its
+// describeRemainingInstances describes the service's instances that remain without those in removing. all is nil if its
 // instances are unknown.
 func describeRemainingInstances(removing, all []*source.Instance) string {
 	if all == nil {

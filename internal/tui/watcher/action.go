@@ -73,7 +73,7 @@ func (s *Watcher) FindChecks(ctx context.Context, word string, found func(*sourc
 	return c.FindChecks(ctx, word, found)
 }
 
-// connectedClient returns the current connection's client. If there is none, the error mentions what.
+// connectedClient returns the current connection's client. If there is none, the error mentions resourceForError.
 func (s *Watcher) connectedClient(resourceForError string) (*api.Client, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -232,7 +232,7 @@ func (s *Watcher) recoverPanic() {
 }
 
 // runConnection connects to an agent and returns when the connection is lost, with the reason. It reports whether the
-// agent responded. member is the node name of a fallback member, or "" for a configured agent.
+// agent responded. fallbackNode is the node name of a fallback member, or "" for a configured agent.
 //
 // It requests /v1/agent/self and the stream concurrently, so that dashboard startup takes one round trip instead of
 // three.
