@@ -33,8 +33,8 @@ type absentNode struct {
 	nextProbe time.Time
 }
 
-// healthyNodes returns the nodes whose serfHealth check is not critical, by lowercase name.
-func (r *reconciler) healthyNodes() (map[string]*absentNode, error) {
+// absentNodeCandidates returns the nodes whose serfHealth check is not critical, by lowercase name.
+func (r *reconciler) absentNodeCandidates() (map[string]*absentNode, error) {
 	tx, _ := r.db.Read()
 	checks, _, err := catalog.ChecksInState(nil, tx, "any")
 	if err != nil {
@@ -56,16 +56,16 @@ func (r *reconciler) healthyNodes() (map[string]*absentNode, error) {
 
 // failAbsentNodes probes the absent nodes that are due, and marks serfHealth critical for those that keep missing
 // probes. It returns the time until the next pass is needed. It blocks for the probes, at most a second.
-func (r *reconciler) failAbsentNodes(ctx context.Context, members []gossip.Member) (wait time.Duration, err error) {
+func (r *reconciler) failAbsentNodes(ctx context.Context, members []gossip.Member) (nextPassIn time.Duration, err error) {
 	for _, m := range members {
 		// A member with another ID at another address merely shares the node's name.
 		name := strings.ToLower(m.Name)
-		if a := r.absent[name]; a != nil && m.Tags["dc"] == r.dc && (a.node.Address == m.Addr || !hasOtherID(a.node, &m)) {
+		if a := r.absent[name]; a != nil && m.Tags["dc"] == r.dc && (a.node.Address == m.Addr || !hasOtherNodeID(a.node, &m)) {
 			delete(r.absent, name)
 		}
 	}
 	r.probeAbsentNodes(ctx)
-	wait = reconcileInterval
+	nextPassIn = reconcileInterval
 	for name, a := range r.absent {
 		tx, _ := r.db.Read()
 		node, err := catalog.NodeByName(tx, name)
@@ -74,7 +74,7 @@ func (r *reconciler) failAbsentNodes(ctx context.Context, members []gossip.Membe
 			return 0, err
 		case node == nil || node.ID != a.node.ID || node.Address != a.node.Address: // deregistered or replaced
 		case a.misses < maxMisses:
-			wait = min(wait, max(0, time.Until(a.nextProbe)))
+			nextPassIn = min(nextPassIn, max(0, time.Until(a.nextProbe)))
 			continue
 		default:
 			if _, err := r.apply(ctx, catalog.TypeRegister, &catalog.Registration{
@@ -89,13 +89,13 @@ func (r *reconciler) failAbsentNodes(ctx context.Context, members []gossip.Membe
 				logging.KeyNode, node.Node, logging.KeyAddress, node.Address)
 			for member, f := range r.failures {
 				if strings.EqualFold(member, name) { // it was waiting for the name
-					f.nextRetry, wait = time.Now(), 0
+					f.nextRetry, nextPassIn = time.Now(), 0
 				}
 			}
 		}
 		delete(r.absent, name)
 	}
-	return wait, nil
+	return nextPassIn, nil
 }
 
 // probeAbsentNodes concurrently probes the nodes that have been due the longest.

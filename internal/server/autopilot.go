@@ -84,21 +84,21 @@ func (v promotionPolicy) CalculatePromotionsAndDemotions(c *raftautopilot.Config
 	return changes
 }
 
-// checkedRaft is a Raft that checks voter changes before it makes them. It promotes only a server that is in the
+// guardedRaft is a Raft that checks voter changes before it makes them. It promotes only a server that is in the
 // configuration and responds:
 //
 //   - Autopilot may decide on stale state. A server that was removed since must not be added again, so
 //     the change is bound to the index of the checked configuration.
 //   - A leader that is the only voter, or has one follower, would lose its quorum by promoting a server
 //     that has just died.
-type checkedRaft struct {
+type guardedRaft struct {
 	*raft.Raft
 	isResponsive   func(id raft.ServerID) bool
-	isActiveMember func(id raft.ServerID) bool // see [Server.isActiveMember]
+	isActiveMember func(id raft.ServerID) bool // see [Server.respondsAndHasNotLeft]
 }
 
 // AddVoter implements raftautopilot.Raft.
-func (p checkedRaft) AddVoter(id raft.ServerID, address raft.ServerAddress, _ uint64, timeout time.Duration) raft.IndexFuture {
+func (p guardedRaft) AddVoter(id raft.ServerID, address raft.ServerAddress, _ uint64, timeout time.Duration) raft.IndexFuture {
 	config := p.GetConfiguration()
 	if err := config.Error(); err != nil {
 		return rejectedFuture{err}
@@ -120,7 +120,7 @@ func (p checkedRaft) AddVoter(id raft.ServerID, address raft.ServerAddress, _ ui
 //
 // It also rejects the removal of a server that responds and has not left. Every automatic removal goes through here; an
 // operator's removals do not.
-func (p checkedRaft) RemoveServer(id raft.ServerID, _ uint64, timeout time.Duration) raft.IndexFuture {
+func (p guardedRaft) RemoveServer(id raft.ServerID, _ uint64, timeout time.Duration) raft.IndexFuture {
 	if p.isActiveMember(id) && !failpoint.On(failpoint.BlindChange) {
 		return rejectedFuture{fmt.Errorf("server %s is not removed: it responds and has not left", id)}
 	}
@@ -145,7 +145,7 @@ func (p checkedRaft) RemoveServer(id raft.ServerID, _ uint64, timeout time.Durat
 }
 
 // countResponsive probes the servers concurrently and returns how many respond.
-func (p checkedRaft) countResponsive(ids []raft.ServerID) int {
+func (p guardedRaft) countResponsive(ids []raft.ServerID) int {
 	var (
 		wg    sync.WaitGroup
 		count atomic.Int64
@@ -284,10 +284,10 @@ func (s *autopilotDelegate) RemoveFailedServer(server *raftautopilot.Server) {
 	})
 }
 
-// addPeer adds a server to Raft, initially as a non-voter, or updates its address. If another server had the address,
+// addOrUpdateRaftPeer adds a server to Raft, initially as a non-voter, or updates its address. If another server had the address,
 // autopilot removes that one first, because addresses in Raft are unique. This cannot cost the quorum: a dead voter
 // counts toward the required majority, but never votes.
-func (s *autopilotDelegate) addPeer(ctx context.Context, server gossip.Server) error {
+func (s *autopilotDelegate) addOrUpdateRaftPeer(ctx context.Context, server gossip.Server) error {
 	p := s.toAutopilotServer(server)
 	if p == nil {
 		return nil
@@ -331,7 +331,7 @@ func (s *autopilotDelegate) verifyNewPeer(ctx context.Context, server gossip.Ser
 	return nil
 }
 
-func (s *autopilotDelegate) removePeer(_ context.Context, server gossip.Server) error {
+func (s *autopilotDelegate) removeRaftPeer(_ context.Context, server gossip.Server) error {
 	return wrapLeadershipError(s.pilot().RemoveServer(raft.ServerID(server.RaftID)))
 }
 

@@ -54,7 +54,7 @@ func newSingleNodeLeader(t *testing.T) (*raft.Raft, raft.ServerAddress) {
 func TestDeadOrRemovedServerGetsNoVote(t *testing.T) {
 	t.Parallel()
 	r, address := newSingleNodeLeader(t)
-	dead := checkedRaft{r, func(raft.ServerID) bool { return false }, alwaysFalse}
+	dead := guardedRaft{r, func(raft.ServerID) bool { return false }, alwaysFalse}
 	if err := r.AddNonvoter("b", "b:1", 0, time.Minute).Error(); err != nil {
 		t.Fatal(err)
 	}
@@ -67,7 +67,7 @@ func TestDeadOrRemovedServerGetsNoVote(t *testing.T) {
 	if err := r.RemoveServer("b", 0, time.Minute).Error(); err != nil {
 		t.Fatal(err)
 	}
-	p := checkedRaft{r, func(raft.ServerID) bool { return true }, alwaysFalse}
+	p := guardedRaft{r, func(raft.ServerID) bool { return true }, alwaysFalse}
 	if err := p.AddVoter("removed", "removed:1", 0, time.Minute).Error(); err == nil {
 		t.Error("a server that was removed got a vote")
 	}
@@ -111,7 +111,7 @@ func TestReplacedServerInRaft(t *testing.T) {
 		},
 	}
 	s.pilot = sync.OnceValue(func() *raftautopilot.Autopilot {
-		return raftautopilot.New(checkedRaft{r, func(raft.ServerID) bool { return true }, alwaysFalse}, s)
+		return raftautopilot.New(guardedRaft{r, func(raft.ServerID) bool { return true }, alwaysFalse}, s)
 	})
 	for _, c := range []struct {
 		name  string
@@ -137,7 +137,7 @@ func TestReplacedServerInRaft(t *testing.T) {
 		if c.old[0] != "" {
 			err = s.removeReplacedPeer(t.Context(), c.old[0], c.old[1])
 		} else {
-			err = s.addPeer(t.Context(), c.known[0])
+			err = s.addOrUpdateRaftPeer(t.Context(), c.known[0])
 		}
 		if failure.KindOf(err) != c.kind || (err != nil) != (c.kind != 0) {
 			t.Errorf("%s: error %v", c.name, err)
@@ -262,7 +262,7 @@ func TestRemovalThatWouldLoseQuorumIsRejected(t *testing.T) {
 	if err := r.AddVoter("dead", "dead:1", 0, time.Minute).Error(); err != nil {
 		t.Fatal(err)
 	}
-	p := checkedRaft{r, func(id raft.ServerID) bool { return id != "dead" }, alwaysFalse}
+	p := guardedRaft{r, func(id raft.ServerID) bool { return id != "dead" }, alwaysFalse}
 	if err := p.RemoveServer("a", 0, time.Minute).Error(); err == nil || !strings.Contains(err.Error(), "0 of 1 voters answer") {
 		t.Errorf("the only living voter was removed: %v", err)
 	}
@@ -279,7 +279,7 @@ func TestActiveServerIsNotRemoved(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	p := checkedRaft{r, func(raft.ServerID) bool { return true }, func(id raft.ServerID) bool { return id == "stays" }}
+	p := guardedRaft{r, func(raft.ServerID) bool { return true }, func(id raft.ServerID) bool { return id == "stays" }}
 	if err := p.RemoveServer("stays", 0, time.Minute).Error(); err == nil {
 		t.Error("a server that responds and has not left was removed")
 	}

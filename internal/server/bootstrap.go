@@ -81,9 +81,9 @@ func (b *bootstrapper) run(ctx context.Context) error {
 		if b.hasState() {
 			return nil
 		}
-		candidates, waitReason := b.selectCandidates(servers)
+		candidates, waitReason := b.selectFoundingServers(servers)
 		if waitReason == "" {
-			waitReason = b.checkNoCluster(ctx, missing, servers, time.Since(start) >= unreachableTimeout)
+			waitReason = b.probeForExistingCluster(ctx, missing, servers, time.Since(start) >= unreachableTimeout)
 		}
 		if waitReason == "" && isClosed(changed) {
 			continue // a new server may have to be queried first
@@ -105,9 +105,9 @@ func (b *bootstrapper) run(ctx context.Context) error {
 	}
 }
 
-// selectCandidates returns the servers that can create the cluster together, lowest ID first, or the reason why they
+// selectFoundingServers returns the servers that can create the cluster together, lowest ID first, or the reason why they
 // cannot yet.
-func (b *bootstrapper) selectCandidates(servers []gossip.Server) (found []gossip.Server, waitReason string) {
+func (b *bootstrapper) selectFoundingServers(servers []gossip.Server) (founders []gossip.Server, waitReason string) {
 	if id := b.identity.Get(); id.Cluster != "" && !id.Founding {
 		return nil, fmt.Sprintf("this server joined cluster %s, whose leader sends it the log", identity.ShortClusterID(id.Cluster))
 	}
@@ -123,27 +123,27 @@ func (b *bootstrapper) selectCandidates(servers []gossip.Server) (found []gossip
 		case s.NonVoter || expect == 0:
 			// It does not participate in bootstrapping: the leader adds it later.
 		case expect == b.expect:
-			found = append(found, s)
+			founders = append(founders, s)
 		case expect == 1:
 			return nil, fmt.Sprintf("server %s has bootstrap_expect 1 and creates the cluster", s.Name)
 		case b.expect > 1:
 			return nil, fmt.Sprintf("server %s has bootstrap_expect %d, this server %d: set the same number everywhere", s.Name, expect, b.expect)
 		}
 	}
-	slices.SortFunc(found, func(x, y gossip.Server) int { return cmp.Compare(x.RaftID, y.RaftID) })
-	if len(found) < b.expect {
-		return found, "not enough servers yet"
+	slices.SortFunc(founders, func(x, y gossip.Server) int { return cmp.Compare(x.RaftID, y.RaftID) })
+	if len(founders) < b.expect {
+		return founders, "not enough servers yet"
 	}
-	return found, ""
+	return founders, ""
 }
 
 // maxLoggedAddresses is the maximum number of unreachable addresses that the wait reason lists. Each join attempt is
 // logged separately.
 const maxLoggedAddresses = 10
 
-// checkNoCluster returns why a cluster may exist already, or "". If ignoreUnreachable is true, addresses and servers
+// probeForExistingCluster returns why a cluster may exist already, or "". If ignoreUnreachable is true, addresses and servers
 // that do not respond are ignored.
-func (b *bootstrapper) checkNoCluster(ctx context.Context, unreachable []string, servers []gossip.Server, ignoreUnreachable bool) (waitReason string) {
+func (b *bootstrapper) probeForExistingCluster(ctx context.Context, unreachable []string, servers []gossip.Server, ignoreUnreachable bool) (waitReason string) {
 	if len(unreachable) > 0 && !ignoreUnreachable {
 		names := strings.Join(unreachable, ", ")
 		if len(unreachable) > maxLoggedAddresses {
@@ -188,11 +188,11 @@ func isClosed(c <-chan struct{}) bool {
 
 // proposeCluster requests a promise from every candidate and bootstraps the cluster if all give it. Otherwise it
 // returns what prevented it.
-func (b *bootstrapper) proposeCluster(ctx context.Context, id string, candidates []gossip.Server) (waitReason string, err error) {
+func (b *bootstrapper) proposeCluster(ctx context.Context, clusterID string, candidates []gossip.Server) (waitReason string, err error) {
 	if candidates[0].RaftID != b.id {
 		return fmt.Sprintf("server %s has the lowest id and proposes", candidates[0].Name), nil
 	}
-	req := &bootstrapRequest{Proposer: b.id, Cluster: id}
+	req := &bootstrapRequest{Proposer: b.id, Cluster: clusterID}
 	var voters []consensus.Server
 	for _, s := range candidates {
 		req.Servers = append(req.Servers, s.RaftID)
@@ -233,19 +233,19 @@ func (b *bootstrapper) proposeCluster(ctx context.Context, id string, candidates
 		return "the promises of the other servers are too old", nil // this process was suspended
 	}
 	if slices.Min(formats) == 0 {
-		id = "" // an older server does not support cluster IDs
+		clusterID = "" // an older server does not support cluster IDs
 	}
-	if err := b.createCluster(id, voters); err != nil {
+	if err := b.createCluster(clusterID, voters); err != nil {
 		return "", fmt.Errorf("bootstrap the cluster: %w", err)
 	}
-	b.log.Info("bootstrapped the cluster", "cluster", id, "servers", strings.Join(req.Servers, ","))
+	b.log.Info("bootstrapped the cluster", "cluster", clusterID, "servers", strings.Join(req.Servers, ","))
 	return "this server to lead", nil
 }
 
 // createCluster writes the first Raft configuration. It first records in the identity that this server is creating a
 // cluster, so that a crash in between does not leave a log without a cluster ID.
-func (b *bootstrapper) createCluster(id string, voters []consensus.Server) error {
-	if err := b.identity.BeginCluster(id); err != nil {
+func (b *bootstrapper) createCluster(clusterID string, voters []consensus.Server) error {
+	if err := b.identity.BeginCluster(clusterID); err != nil {
 		return err
 	}
 	if err := b.bootstrap(voters); err != nil {

@@ -197,7 +197,7 @@ func TestBootstrapNeverCreatesTwoClusters(t *testing.T) {
 func TestUnreachableAddressesAreNamedOrCounted(t *testing.T) {
 	b := &bootstrapper{}
 	for n, want := range map[int]string{2: "10.0.0.1, 10.0.0.1 may belong", 1000: "one of 1000 addresses may belong"} {
-		if got := b.checkNoCluster(t.Context(), slices.Repeat([]string{"10.0.0.1"}, n), nil, false); !strings.HasPrefix(got, want) {
+		if got := b.probeForExistingCluster(t.Context(), slices.Repeat([]string{"10.0.0.1"}, n), nil, false); !strings.HasPrefix(got, want) {
 			t.Errorf("%d unreachable addresses: got %.200s, want %s", n, got, want)
 		}
 	}

@@ -14,10 +14,10 @@ import (
 // peersInterval is how often a server updates whether its cluster has other servers.
 const peersInterval = 10 * time.Second
 
-// syncClusterInfo propagates the cluster ID from the log to this server's identity and to gossip, and publishes
+// propagateClusterInfo propagates the cluster ID from the log to this server's identity and to gossip, and publishes
 // restores. It retries if the identity file cannot be written, for example because the disk is full. It fails if the
 // log belongs to a different cluster than the server.
-func (s *Server) syncClusterInfo(ctx context.Context, ready func()) error {
+func (s *Server) propagateClusterInfo(ctx context.Context, ready func()) error {
 	ready()
 	for ctx.Err() == nil {
 		ws := store.WatchSet{}
@@ -27,7 +27,7 @@ func (s *Server) syncClusterInfo(ctx context.Context, ready func()) error {
 		if err != nil {
 			return err
 		}
-		if err := s.updateIdentity(info.ID); failure.Is(err, failure.Conflict) {
+		if err := s.persistClusterMembership(info.ID); failure.Is(err, failure.Conflict) {
 			return fmt.Errorf("the log belongs to another cluster than this server: %w", err)
 		} else if err != nil {
 			s.log.Warn("could not write the identity of this server; will retry", "error", err)
@@ -55,8 +55,8 @@ func (s *Server) syncClusterInfo(ctx context.Context, ready func()) error {
 	return nil
 }
 
-// updateIdentity stores the cluster ID, unless it is empty, and whether the cluster has other servers.
-func (s *Server) updateIdentity(clusterID string) error {
+// persistClusterMembership stores the cluster ID, unless it is empty, and whether the cluster has other servers.
+func (s *Server) persistClusterMembership(clusterID string) error {
 	if clusterID != "" {
 		if err := s.cfg.Identity.Join(clusterID, true); err != nil {
 			return err
@@ -72,9 +72,9 @@ func (s *Server) updateIdentity(clusterID string) error {
 // votersInterval is how often the leader compares the number of voters with the recorded one.
 const votersInterval = 2 * time.Second
 
-// recordVoterCount is the leader task that records the largest number of voters, so that a cluster that has grown and
+// trackMaxVoterCount is the leader task that records the largest number of voters, so that a cluster that has grown and
 // then lost servers is not mistaken for a complete one.
-func (s *Server) recordVoterCount(ctx context.Context) error {
+func (s *Server) trackMaxVoterCount(ctx context.Context) error {
 	for {
 		tx, _ := s.db.Read()
 		info, err := clusterinfo.Get(nil, tx)
@@ -103,9 +103,9 @@ func (s *Server) recordVoterCount(ctx context.Context) error {
 	}
 }
 
-// rejoinIfSuperseded restarts this server as a new one if its cluster was recovered from raft/peers.json without it. Its
+// resetWhenSuperseded restarts this server as a new one if its cluster was recovered from raft/peers.json without it. Its
 // log is kept in another directory, because it may have writes that the cluster has lost.
-func (s *Server) rejoinIfSuperseded(ctx context.Context, ready func()) error {
+func (s *Server) resetWhenSuperseded(ctx context.Context, ready func()) error {
 	ready()
 	select {
 	case <-s.cfg.Identity.Superseded():

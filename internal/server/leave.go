@@ -22,7 +22,7 @@ type leaver struct {
 	log          *slog.Logger
 	node         *consensus.Node
 	lan, wan     *gossip.Pool                       // wan may be nil
-	servers      func() ([]consensus.Server, error) // see [Server.raftServers]
+	servers      func() ([]consensus.Server, error) // see [Server.raftAndPendingServers]
 	isResponsive func(raft.ServerID) bool
 }
 
@@ -49,9 +49,9 @@ const removalTimeout = 15 * time.Second
 // stabilization time plus a few of its rounds.
 const successorTimeout = time.Minute
 
-// awaitSuccessor returns once another server is a voter, or if no other server can become one. After successorTimeout
+// awaitAnotherVoter returns once another server is a voter, or if no other server can become one. After successorTimeout
 // it fails with failure.Conflict: the remaining servers would have the data, but could not elect a leader.
-func (d *leaver) awaitSuccessor(ctx context.Context) error {
+func (d *leaver) awaitAnotherVoter(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, successorTimeout)
 	defer cancel()
 	for {
@@ -66,18 +66,18 @@ func (d *leaver) awaitSuccessor(ctx context.Context) error {
 	}
 }
 
-// needsSuccessor reports whether id is the only voter and there is a responsive non-voter.
-func needsSuccessor(servers []consensus.Server, id string, isResponsive func(raft.ServerID) bool) bool {
+// needsSuccessor reports whether leavingID is the only voter and there is a responsive non-voter.
+func needsSuccessor(servers []consensus.Server, leavingID string, isResponsive func(raft.ServerID) bool) bool {
 	votes := slices.DeleteFunc(slices.Clone(servers), func(p consensus.Server) bool { return !p.Voter })
-	if len(votes) != 1 || votes[0].ID != id {
+	if len(votes) != 1 || votes[0].ID != leavingID {
 		return false
 	}
-	return slices.ContainsFunc(servers, func(p consensus.Server) bool { return p.ID != id && isResponsive(raft.ServerID(p.ID)) })
+	return slices.ContainsFunc(servers, func(p consensus.Server) bool { return p.ID != leavingID && isResponsive(raft.ServerID(p.ID)) })
 }
 
 // leaveCluster implements [Server.Leave].
 func (d *leaver) leaveCluster(ctx context.Context) error {
-	if err := d.awaitSuccessor(ctx); err != nil {
+	if err := d.awaitAnotherVoter(ctx); err != nil {
 		return err
 	}
 	voters, _, _ := d.node.Configuration() // none if Raft is not running
@@ -96,13 +96,13 @@ func (d *leaver) leaveCluster(ctx context.Context) error {
 	err := d.lan.Leave(ctx)
 	leaving.Wait()
 	if peers > 1 {
-		d.awaitRemoval(ctx)
+		d.awaitRaftRemoval(ctx)
 	}
 	return errors.Join(wanErr, err)
 }
 
-// awaitRemoval returns once this server is no longer in the Raft configuration.
-func (d *leaver) awaitRemoval(ctx context.Context) {
+// awaitRaftRemoval returns once this server is no longer in the Raft configuration.
+func (d *leaver) awaitRaftRemoval(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, removalTimeout)
 	defer cancel()
 	tick := time.NewTicker(50 * time.Millisecond)

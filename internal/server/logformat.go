@@ -85,13 +85,13 @@ func (f *logFormatManager) checkCommandSupported(ctx context.Context, typ uint8)
 	}
 }
 
-func upgradeRequiredError(servers string) error {
-	return failure.Newf(failure.Unsupported, "not all servers of the cluster support this yet: upgrade %s", servers)
+func upgradeRequiredError(outdatedServers string) error {
+	return failure.Newf(failure.Unsupported, "not all servers of the cluster support this yet: upgrade %s", outdatedServers)
 }
 
-// raiseFormat is the leader task that raises the cluster's log format to the newest one that all servers in the Raft
+// runFormatUpgrades is the leader task that raises the cluster's log format to the newest one that all servers in the Raft
 // configuration support. This also assigns an ID to a cluster that older servers created.
-func (f *logFormatManager) raiseFormat(ctx context.Context) error {
+func (f *logFormatManager) runFormatUpgrades(ctx context.Context) error {
 	for logged := ""; ; {
 		tx, _ := f.db.Read()
 		info, err := clusterinfo.Get(nil, tx)

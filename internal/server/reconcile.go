@@ -72,7 +72,7 @@ type reconciler struct {
 	apply          func(ctx context.Context, typ uint8, body codec.Message) (any, error)
 	// raftPeers returns the servers in the Raft configuration.
 	raftPeers func() ([]consensus.Server, error)
-	// addPeer and removePeer change the Raft configuration, if it differs.
+	// addOrUpdateRaftPeer and removeRaftPeer change the Raft configuration, if it differs.
 	addPeer    func(ctx context.Context, s gossip.Server) error
 	removePeer func(ctx context.Context, s gossip.Server) error
 	// removeReplacedPeer removes the server with the given node ID or address from Raft after another member has
@@ -153,13 +153,13 @@ func (r *reconciler) resetForTerm() {
 
 // reconcileMembers compares all members with all nodes and returns the time until the next pass. It fails if the
 // servers accept no writes, or reject a node's deregistration.
-func (r *reconciler) reconcileMembers(ctx context.Context, members []gossip.Member) (wait time.Duration, err error) {
+func (r *reconciler) reconcileMembers(ctx context.Context, members []gossip.Member) (nextPassIn time.Duration, err error) {
 	peers, err := r.raftPeers()
 	if err != nil {
 		return 0, fmt.Errorf("read the Raft configuration: %w", err)
 	}
 	if r.absent == nil {
-		if r.absent, err = r.healthyNodes(); err != nil {
+		if r.absent, err = r.absentNodeCandidates(); err != nil {
 			return 0, err
 		}
 	}
@@ -167,7 +167,7 @@ func (r *reconciler) reconcileMembers(ctx context.Context, members []gossip.Memb
 	for _, p := range peers {
 		r.peerIDs[strings.ToLower(identity.NodeIDFromRaftID(p.ID))] = true
 	}
-	members = filterLocalCluster(members, r.id)
+	members = dropOtherClusterMembers(members, r.id)
 	known := map[string]bool{}
 	for _, m := range members {
 		if m.Tags["dc"] == r.dc {
@@ -175,11 +175,11 @@ func (r *reconciler) reconcileMembers(ctx context.Context, members []gossip.Memb
 		}
 	}
 	maps.Copy(r.seen, known)
-	wait = reconcileInterval
+	nextPassIn = reconcileInterval
 	current := dropSupersededMembers(members)
 	r.aliveIDs, r.aliveAddresses = map[string]bool{}, map[string]bool{}
 	for _, m := range current {
-		if isAlive(&m) {
+		if isAliveOrLeaving(&m) {
 			r.aliveIDs[strings.ToLower(m.Tags["id"])], r.aliveAddresses[gossipAddress(&m)] = true, true
 		}
 	}
@@ -190,14 +190,14 @@ func (r *reconciler) reconcileMembers(ctx context.Context, members []gossip.Memb
 		if m.Tags["dc"] != r.dc {
 			continue
 		}
-		if err := r.reconcileWithBackoff(ctx, m); err != nil {
+		if err := r.reconcileMemberIfDue(ctx, m); err != nil {
 			return 0, fmt.Errorf("member %s: %w", m.Name, err)
 		}
 		if t := r.failures[m.Name]; t != nil {
-			wait = min(wait, max(0, time.Until(t.nextRetry)))
+			nextPassIn = min(nextPassIn, max(0, time.Until(t.nextRetry)))
 		}
 		if left := time.Until(r.leavingSince[m.Name].Add(leaveTimeout)); left > 0 {
-			wait = min(wait, left)
+			nextPassIn = min(nextPassIn, left)
 		}
 	}
 	maps.DeleteFunc(r.failures, func(name string, _ *memberFailure) bool { return !known[strings.ToLower(name)] })
@@ -206,20 +206,20 @@ func (r *reconciler) reconcileMembers(ctx context.Context, members []gossip.Memb
 	if err != nil {
 		return 0, fmt.Errorf("fail the nodes that are not members: %w", err)
 	}
-	wait = min(wait, nextProbe)
+	nextPassIn = min(nextPassIn, nextProbe)
 	absent, err := r.reapUnknownNodes(ctx, known)
 	if absent {
-		wait = min(wait, max(0, time.Until(r.termStart.Add(absentGracePeriod))))
+		nextPassIn = min(nextPassIn, max(0, time.Until(r.termStart.Add(absentGracePeriod))))
 	}
-	return wait, err
+	return nextPassIn, err
 }
 
-// reconcileWithBackoff reconciles a member, unless its backoff has not expired. It returns only errors that affect all
+// reconcileMemberIfDue reconciles a member, unless its backoff has not expired. It returns only errors that affect all
 // members.
-func (r *reconciler) reconcileWithBackoff(ctx context.Context, m gossip.Member) error {
+func (r *reconciler) reconcileMemberIfDue(ctx context.Context, m gossip.Member) error {
 	now := time.Now()
 	prev := r.failures[m.Name]
-	if prev != nil && !sameMember(&prev.member, &m) {
+	if prev != nil && !isMemberUnchanged(&prev.member, &m) {
 		prev = nil // the member has changed: start with a new backoff
 	}
 	if prev != nil && now.Before(prev.nextRetry) {
@@ -254,8 +254,9 @@ func (r *reconciler) reconcileWithBackoff(ctx context.Context, m gossip.Member) 
 	return nil
 }
 
-// isLeaveOverdue reports whether a member has been leaving for longer than leaveTimeout.
-func (r *reconciler) isLeaveOverdue(m *gossip.Member) bool {
+// trackLeaveOverdue records when a member was first seen leaving, and reports whether that was at least leaveTimeout
+// ago.
+func (r *reconciler) trackLeaveOverdue(m *gossip.Member) bool {
 	since, ok := r.leavingSince[m.Name]
 	if !ok {
 		since = time.Now()
@@ -270,13 +271,12 @@ func isWriteUnavailable(err error) bool {
 	return kind.Retryable() || kind == failure.OutcomeUnknown || kind == failure.Timeout || kind == failure.RateLimited
 }
 
-func sameMember(a, b *gossip.Member) bool {
+func isMemberUnchanged(a, b *gossip.Member) bool {
 	return a.Status == b.Status && a.Addr == b.Addr && a.Port == b.Port && maps.Equal(a.Tags, b.Tags)
 }
 
-// reconcileMember updates the catalog and Raft from a member. since is the time of the first failed
-// attempt, or zero.
-func (r *reconciler) reconcileMember(ctx context.Context, m gossip.Member, since time.Time) error {
+// reconcileMember updates the catalog and Raft from a member. firstFailedAt is zero unless the last attempt failed.
+func (r *reconciler) reconcileMember(ctx context.Context, m gossip.Member, firstFailedAt time.Time) error {
 	tx, _ := r.db.Read()
 	node, err := catalog.NodeByName(tx, m.Name)
 	if err != nil {
@@ -286,18 +286,18 @@ func (r *reconciler) reconcileMember(ctx context.Context, m gossip.Member, since
 	if m.Status == gossip.StatusNone {
 		return nil // gossip does not know the status yet, or a server has not confirmed it
 	}
-	if confirmed := isServer && isAlive(&m); !confirmed {
-		if err := r.checkUnconfirmedMember(tx, &m, node); err != nil {
+	if confirmed := isServer && isAliveOrLeaving(&m); !confirmed {
+		if err := r.checkGossipMayChangeNodes(tx, &m, node); err != nil {
 			return err
 		}
 	}
 	switch m.Status {
 	case gossip.StatusAlive, gossip.StatusLeaving:
-		if err := r.replaceNode(ctx, m, node, since); err != nil {
+		if err := r.retireReplacedNode(ctx, m, node, firstFailedAt); err != nil {
 			return err
 		}
 		err := r.registerMember(ctx, m, api.Passing, outputAlive)
-		if isServer && (m.Status == gossip.StatusAlive || r.isLeaveOverdue(&m)) {
+		if isServer && (m.Status == gossip.StatusAlive || r.trackLeaveOverdue(&m)) {
 			err = errors.Join(err, r.addPeer(ctx, server))
 		}
 		return err
@@ -317,7 +317,7 @@ func (r *reconciler) reconcileMember(ctx context.Context, m gossip.Member, since
 		if isServer && node == nil {
 			return nil // anybody can forge a failed server
 		}
-		if node != nil && hasOtherID(node, &m) && node.Address != m.Addr && r.hasNameConflict(node, since) {
+		if node != nil && hasOtherNodeID(node, &m) && node.Address != m.Addr && r.hasNameConflict(node, firstFailedAt) {
 			return nameConflictError(node, &m)
 		}
 		return r.registerMember(ctx, m, api.Critical, outputFailed)
@@ -325,10 +325,10 @@ func (r *reconciler) reconcileMember(ctx context.Context, m gossip.Member, since
 		if isServer {
 			err = r.removePeer(ctx, server)
 		}
-		if node == nil || hasOtherID(node, &m) && node.Address != m.Addr {
+		if node == nil || hasOtherNodeID(node, &m) && node.Address != m.Addr {
 			return err // the name belongs to another host now
 		}
-		return errors.Join(err, r.deregisterLeftNode(ctx, tx, node, since))
+		return errors.Join(err, r.deregisterLeftNode(ctx, tx, node, firstFailedAt))
 	default:
 	}
 	return nil
@@ -336,13 +336,13 @@ func (r *reconciler) reconcileMember(ctx context.Context, m gossip.Member, since
 
 // deregisterLeftNode deregisters the node of a member that has left. A node without a serfHealth check was registered
 // by its agent after the leave, so the agent has probably restarted: the call then fails until rejoinGracePeriod after
-// since. Otherwise the agent's services would be missing until its next full sync.
-func (r *reconciler) deregisterLeftNode(ctx context.Context, tx *store.Txn, node *catalog.Node, since time.Time) error {
+// firstFailedAt. Otherwise the agent's services would be missing until its next full sync.
+func (r *reconciler) deregisterLeftNode(ctx context.Context, tx *store.Txn, node *catalog.Node, firstFailedAt time.Time) error {
 	health, err := catalog.CheckByID(tx, node.Node, api.SerfHealthCheckID)
 	if err != nil {
 		return err
 	}
-	if health == nil && (since.IsZero() || time.Since(since) < rejoinGracePeriod) {
+	if health == nil && (firstFailedAt.IsZero() || time.Since(firstFailedAt) < rejoinGracePeriod) {
 		return failure.New(failure.Conflict, "it has left, but its agent has registered the node again: waiting for it to rejoin")
 	}
 	return r.deregisterNode(ctx, node.Node)
@@ -351,10 +351,10 @@ func (r *reconciler) deregisterLeftNode(ctx context.Context, tx *store.Txn, node
 // segmentKey is in the node metadata of every agent.
 const segmentKey = "consul-network-segment"
 
-// checkUnconfirmedMember fails if reconciling m, which only gossip reports, would change or delete a node that gossip does not
-// control. named is the node with the name of m, or nil.
-func (r *reconciler) checkUnconfirmedMember(tx *store.Txn, m *gossip.Member, named *catalog.Node) error {
-	nodes := []*catalog.Node{named}
+// checkGossipMayChangeNodes fails if reconciling m, which only gossip reports, would change or delete a node that
+// gossip does not control. sameNameNode may be nil.
+func (r *reconciler) checkGossipMayChangeNodes(tx *store.Txn, m *gossip.Member, sameNameNode *catalog.Node) error {
+	nodes := []*catalog.Node{sameNameNode}
 	if id := m.Tags["id"]; id != "" && m.Status != gossip.StatusLeft {
 		renamed, err := catalog.NodeByID(tx, id) // a registration deletes it
 		if err != nil {
@@ -368,7 +368,7 @@ func (r *reconciler) checkUnconfirmedMember(tx *store.Txn, m *gossip.Member, nam
 			continue
 		}
 		// Gossip may report that the server itself has failed or left, but nothing else.
-		if itself := isServer && hasNameAndAddress(n, m) && !hasOtherID(n, m); r.isRaftPeer(n) && !itself {
+		if itself := isServer && hasNameAndAddress(n, m) && !hasOtherNodeID(n, m); r.isRaftPeer(n) && !itself {
 			return failure.Newf(failure.Conflict, "its name or node ID belongs to the server %s at %s, which is in the Raft "+
 				"configuration: if that server no longer exists and autopilot does not remove it, run `ctl operator raft remove-peer`",
 				n.Node, n.Address)
@@ -391,7 +391,7 @@ func (r *reconciler) isRaftPeer(n *catalog.Node) bool {
 // A serfHealth check alone does not prove that n belongs to m: it may remain from a member that had the name before the
 // registration. That registration has removed segmentKey, which only a token can restore at the same address.
 func checkNotExternal(tx *store.Txn, m *gossip.Member, n *catalog.Node) error {
-	if registeredByAgent(n, m) {
+	if isRegisteredByOwnAgent(n, m) {
 		return nil
 	}
 	health, err := catalog.CheckByID(tx, n.Node, api.SerfHealthCheckID)
@@ -409,22 +409,22 @@ func hasNameAndAddress(n *catalog.Node, m *gossip.Member) bool {
 	return strings.EqualFold(n.Node, m.Name) && n.Address == m.Addr
 }
 
-// registeredByAgent reports whether the agent of m has registered the node itself, with its token. Its anti-entropy can be
+// isRegisteredByOwnAgent reports whether the agent of m has registered the node itself, with its token. Its anti-entropy can be
 // faster than the leader, which adds the serfHealth check.
-func registeredByAgent(n *catalog.Node, m *gossip.Member) bool {
+func isRegisteredByOwnAgent(n *catalog.Node, m *gossip.Member) bool {
 	_, fromAgent := n.Meta[segmentKey]
-	return fromAgent && n.ID != "" && !hasOtherID(n, m) && n.Address == m.Addr
+	return fromAgent && n.ID != "" && !hasOtherNodeID(n, m) && n.Address == m.Addr
 }
 
-// hasOtherID reports whether the catalog node has a different ID than the member with its name.
-func hasOtherID(node *catalog.Node, m *gossip.Member) bool {
+// hasOtherNodeID reports whether the catalog node has a different ID than the member with its name.
+func hasOtherNodeID(node *catalog.Node, m *gossip.Member) bool {
 	return node.ID != "" && !strings.EqualFold(node.ID, m.Tags["id"])
 }
 
 // hasNameConflict reports whether the node may still be running on a different host than the member that now has its
 // name.
-func (r *reconciler) hasNameConflict(node *catalog.Node, since time.Time) bool {
-	return r.aliveIDs[strings.ToLower(node.ID)] || since.IsZero() || time.Since(since) < nameConflictTimeout
+func (r *reconciler) hasNameConflict(node *catalog.Node, firstFailedAt time.Time) bool {
+	return r.aliveIDs[strings.ToLower(node.ID)] || firstFailedAt.IsZero() || time.Since(firstFailedAt) < nameConflictTimeout
 }
 
 func nameConflictError(node *catalog.Node, m *gossip.Member) error {
@@ -432,47 +432,47 @@ func nameConflictError(node *catalog.Node, m *gossip.Member) error {
 		"if two machines have this name, set another node_name on one of them and restart it", node.Address, node.ID, m.Addr, m.Tags["id"])
 }
 
-// replaceNode prepares the catalog for an alive member whose name belongs to an older node: one with another node ID,
+// retireReplacedNode prepares the catalog for an alive member whose name belongs to an older node: one with another node ID,
 // at another address, or of a server that is now a client. This is needed because the catalog rejects a new ID while
 // the old node is healthy, and a node is still healthy if its agent lost its data directory and restarted quickly.
-func (r *reconciler) replaceNode(ctx context.Context, m gossip.Member, node *catalog.Node, since time.Time) error {
-	if node == nil {
+func (r *reconciler) retireReplacedNode(ctx context.Context, m gossip.Member, oldNode *catalog.Node, firstFailedAt time.Time) error {
+	if oldNode == nil {
 		return nil
 	}
 	tx, _ := r.db.Read()
-	health, err := catalog.CheckByID(tx, node.Node, api.SerfHealthCheckID)
+	health, err := catalog.CheckByID(tx, oldNode.Node, api.SerfHealthCheckID)
 	if err != nil {
 		return err
 	}
-	otherHost := hasOtherID(node, &m) && node.Address != m.Addr
-	if otherHost && health != nil && health.Status != api.Critical && r.hasNameConflict(node, since) {
-		return nameConflictError(node, &m)
+	otherHost := hasOtherNodeID(oldNode, &m) && oldNode.Address != m.Addr
+	if otherHost && health != nil && health.Status != api.Critical && r.hasNameConflict(oldNode, firstFailedAt) {
+		return nameConflictError(oldNode, &m)
 	}
 	_, isServer := gossip.ServerFromMember(m)
-	if err := r.removeReplacedServer(ctx, node, m, isServer); err != nil {
+	if err := r.removeReplacedServer(ctx, oldNode, m, isServer); err != nil {
 		return err
 	}
-	if !hasOtherID(node, &m) {
+	if !hasOtherNodeID(oldNode, &m) {
 		return nil
 	}
-	if node.Address == m.Addr {
+	if oldNode.Address == m.Addr {
 		// It is the same host, so its services stay in the catalog.
 		r.log.Info("a member was replaced: updating the id of its node", logging.KeyNode, m.Name, logging.KeyAddress, m.Addr,
-			logging.KeyNodeID, m.Tags["id"], "old_node_id", node.ID)
-		anonymous := *node
+			logging.KeyNodeID, m.Tags["id"], "old_node_id", oldNode.ID)
+		anonymous := *oldNode
 		anonymous.ID = ""
 		_, err := r.apply(ctx, catalog.TypeRegister, &catalog.Registration{Node: anonymous, At: time.Now().Unix()})
 		return err
 	}
 	r.log.Info("a member was replaced at another address: deregistering the old node", logging.KeyNode, m.Name,
-		logging.KeyAddress, m.Addr, "old_address", node.Address)
-	return r.deregisterNode(ctx, node.Node)
+		logging.KeyAddress, m.Addr, "old_address", oldNode.Address)
+	return r.deregisterNode(ctx, oldNode.Node)
 }
 
 // removeReplacedServer removes a node's server from Raft after a member with another ID, at another address or without
 // the server role has replaced it.
 func (r *reconciler) removeReplacedServer(ctx context.Context, node *catalog.Node, m gossip.Member, isServer bool) error {
-	if isServer && node.Address == m.Addr && !hasOtherID(node, &m) {
+	if isServer && node.Address == m.Addr && !hasOtherNodeID(node, &m) {
 		return nil
 	}
 	tx, _ := r.db.Read()
@@ -491,9 +491,9 @@ func (r *reconciler) removeReplacedServer(ctx context.Context, node *catalog.Nod
 	return err
 }
 
-func (r *reconciler) registerMember(ctx context.Context, m gossip.Member, status, output string) error {
-	reg := memberRegistration(m, r.dc, status, output)
-	if status == api.Critical {
+func (r *reconciler) registerMember(ctx context.Context, m gossip.Member, checkStatus, checkOutput string) error {
+	reg := memberRegistration(m, r.dc, checkStatus, checkOutput)
+	if checkStatus == api.Critical {
 		reg.Service = nil // a failed server has not confirmed its tags
 	}
 	tx, _ := r.db.Read()
@@ -504,7 +504,7 @@ func (r *reconciler) registerMember(ctx context.Context, m gossip.Member, status
 	if known != nil {
 		// The agent of an existing node maintains its tagged addresses and metadata itself. A
 		// failed agent has no new ones.
-		reg.SkipNodeUpdate = status == api.Critical || known.ID == reg.Node.ID && known.Address == reg.Node.Address
+		reg.SkipNodeUpdate = checkStatus == api.Critical || known.ID == reg.Node.ID && known.Address == reg.Node.Address
 		if known.Address == reg.Node.Address {
 			reg.Node.TaggedAddresses, reg.Node.Meta = known.TaggedAddresses, known.Meta
 		}
@@ -516,13 +516,12 @@ func (r *reconciler) registerMember(ctx context.Context, m gossip.Member, status
 	if _, err = r.apply(ctx, catalog.TypeRegister, reg); err != nil {
 		return err
 	}
-	r.log.Info("registered member", logging.KeyNode, m.Name, logging.KeyStatus, status)
+	r.log.Info("registered member", logging.KeyNode, m.Name, logging.KeyStatus, checkStatus)
 	return nil
 }
 
-// filterLocalCluster drops the members of other clusters. localID is this server's node ID.
-func filterLocalCluster(members []gossip.Member, localID string) []gossip.Member {
-	i := slices.IndexFunc(members, func(m gossip.Member) bool { return m.Tags["id"] == localID })
+func dropOtherClusterMembers(members []gossip.Member, localNodeID string) []gossip.Member {
+	i := slices.IndexFunc(members, func(m gossip.Member) bool { return m.Tags["id"] == localNodeID })
 	if i < 0 || members[i].Tags["cluster"] == "" {
 		return members
 	}
@@ -540,7 +539,7 @@ func filterLocalCluster(members []gossip.Member, localID string) []gossip.Member
 func dropSupersededMembers(members []gossip.Member) []gossip.Member {
 	ids, names := map[string]int{}, map[string]int{}
 	for _, m := range members {
-		if isAlive(&m) {
+		if isAliveOrLeaving(&m) {
 			ids[strings.ToLower(m.Tags["id"])]++
 			names[strings.ToLower(m.Name)]++
 		}
@@ -549,7 +548,7 @@ func dropSupersededMembers(members []gossip.Member) []gossip.Member {
 	var list []gossip.Member
 	for _, m := range members {
 		sameID, sameName := ids[strings.ToLower(m.Tags["id"])], names[strings.ToLower(m.Name)]
-		if isAlive(&m) && sameID < 2 || sameID == 0 && sameName == 0 {
+		if isAliveOrLeaving(&m) && sameID < 2 || sameID == 0 && sameName == 0 {
 			list = append(list, m)
 		}
 	}
@@ -560,13 +559,13 @@ func gossipAddress(m *gossip.Member) string {
 	return net.JoinHostPort(m.Addr, strconv.Itoa(int(m.Port)))
 }
 
-func isAlive(m *gossip.Member) bool {
+func isAliveOrLeaving(m *gossip.Member) bool {
 	return m.Status == gossip.StatusAlive || m.Status == gossip.StatusLeaving
 }
 
 // memberRegistration returns the catalog entries of a member: its node and, for a server, the service
 // "consul".
-func memberRegistration(m gossip.Member, dc, status, output string) *catalog.Registration {
+func memberRegistration(m gossip.Member, dc, checkStatus, checkOutput string) *catalog.Registration {
 	addresses := catalog.Labels{"lan": m.Addr, "wan": m.Addr}
 	family := "ipv4"
 	if ip, err := netip.ParseAddr(m.Addr); err == nil && ip.Is6() {
@@ -579,10 +578,10 @@ func memberRegistration(m gossip.Member, dc, status, output string) *catalog.Reg
 			ID: m.Tags["id"], Node: m.Name, Address: m.Addr, Datacenter: dc, TaggedAddresses: addresses,
 			Meta: catalog.Labels{segmentKey: m.Tags["segment"], "consul-version": build},
 		},
-		Checks: []*catalog.Check{newSerfCheck(status, output)},
+		Checks: []*catalog.Check{newSerfCheck(checkStatus, checkOutput)},
 	}
 	if s, ok := gossip.ServerFromMember(m); ok {
-		reg.Service = newServerService(m, s)
+		reg.Service = newConsulServiceEntry(m, s)
 	}
 	return reg
 }
@@ -591,7 +590,7 @@ func newSerfCheck(status, output string) *catalog.Check {
 	return &catalog.Check{CheckID: api.SerfHealthCheckID, Name: api.SerfHealthCheckName, Status: status, Output: output}
 }
 
-func newServerService(m gossip.Member, s gossip.Server) *catalog.Service {
+func newConsulServiceEntry(m gossip.Member, s gossip.Server) *catalog.Service {
 	port := 0
 	if ap, err := netip.ParseAddrPort(s.Addr); err == nil {
 		port = int(ap.Port())
@@ -628,7 +627,7 @@ func (r *reconciler) deregisterNode(ctx context.Context, name string) error {
 // reapUnknownNodes deregisters the nodes that gossip no longer knows: those with a serfHealth check, but without a
 // member. Nodes that a client registered have no such check and stay, as do those of Raft peers. It reports whether it
 // kept nodes whose members may still be found.
-func (r *reconciler) reapUnknownNodes(ctx context.Context, memberNames map[string]bool) (absent bool, err error) {
+func (r *reconciler) reapUnknownNodes(ctx context.Context, memberNames map[string]bool) (deferredSome bool, err error) {
 	tx, _ := r.db.Read()
 	checks, _, err := catalog.ChecksInState(nil, tx, "any")
 	if err != nil {
@@ -640,7 +639,7 @@ func (r *reconciler) reapUnknownNodes(ctx context.Context, memberNames map[strin
 		switch {
 		case c.CheckID != api.SerfHealthCheckID || memberNames[name]:
 		case early && !r.seen[name]:
-			absent = true
+			deferredSome = true
 		default:
 			node, failed := catalog.NodeByName(tx, c.Node)
 			if failed == nil && !r.isRaftPeer(node) {
@@ -649,10 +648,10 @@ func (r *reconciler) reapUnknownNodes(ctx context.Context, memberNames map[strin
 			if failed != nil {
 				err = errors.Join(err, fmt.Errorf("reap node %s: %w", c.Node, failed))
 				if isWriteUnavailable(failed) {
-					return absent, err
+					return deferredSome, err
 				}
 			}
 		}
 	}
-	return absent, err
+	return deferredSome, err
 }

@@ -509,7 +509,7 @@ func TestGossipDoesNotChangeExternalNodes(t *testing.T) {
 		for _, status := range statuses {
 			m := c.member
 			m.Status = status
-			if m.Tags["role"] == "consul" && isAlive(&m) {
+			if m.Tags["role"] == "consul" && isAliveOrLeaving(&m) {
 				m.Status = gossip.StatusNone // as the roster reports it
 			}
 			t.Run(c.name+"/"+status.String(), func(t *testing.T) {

@@ -94,7 +94,7 @@ type Server struct {
 	autopilot       *autopilotDelegate
 	reconciler      *reconciler
 	format          *logFormatManager
-	stateChecker    *stateChecker
+	stateChecker    *divergenceChecker
 	leaver          *leaver
 }
 
@@ -128,11 +128,11 @@ func New(cfg Config) (*Server, error) {
 		db:            db,
 		log:           s.log,
 		node:          s.node,
-		servers:       s.watchServers,
+		servers:       s.serversAndChangeChan,
 		apply:         s.Apply,
 		fetchProgress: s.autopilot.fetchProgress,
 	}
-	s.stateChecker = &stateChecker{
+	s.stateChecker = &divergenceChecker{
 		id:       s.id,
 		interval: cfg.CompareInterval,
 		log:      s.log,
@@ -148,7 +148,7 @@ func New(cfg Config) (*Server, error) {
 		node:         s.node,
 		lan:          cfg.LAN,
 		wan:          cfg.WAN,
-		servers:      s.raftServers,
+		servers:      s.raftAndPendingServers,
 		isResponsive: s.isResponsive,
 	}
 	return s, nil
@@ -173,11 +173,11 @@ func (s *Server) newReconciler() *reconciler {
 		dc:                 s.cfg.Datacenter,
 		db:                 s.db,
 		log:                s.log,
-		members:            s.watchMembers,
+		members:            s.membersAndChangeChan,
 		observeDuration:    s.cfg.ObserveReconcile,
 		apply:              s.Apply,
-		addPeer:            s.autopilot.addPeer,
-		removePeer:         s.autopilot.removePeer,
+		addPeer:            s.autopilot.addOrUpdateRaftPeer,
+		removePeer:         s.autopilot.removeRaftPeer,
 		removeReplacedPeer: s.autopilot.removeReplacedPeer,
 		forceLeave:         s.forceLeave,
 		rosterComplete:     s.roster.AllPeersProbed,
@@ -251,14 +251,14 @@ func (s *Server) newAutopilotDelegate() *autopilotDelegate {
 		},
 		fetchProgress: func(ctx context.Context, server gossip.Server) (*logProgress, error) {
 			if server.RaftID == s.id {
-				return s.localProgress(), nil
+				return s.localLogProgress(), nil
 			}
 			p, err := rpc.Call(ctx, s.cfg.Pool, server.Addr, methodProgress, &emptyRequest{})
 			return p.checkSender(server, err)
 		},
 	}
 	v.pilot = sync.OnceValue(func() *raftautopilot.Autopilot {
-		return raftautopilot.New(checkedRaft{s.node.Raft(), s.isResponsive, s.isActiveMember}, v,
+		return raftautopilot.New(guardedRaft{s.node.Raft(), s.isResponsive, s.respondsAndHasNotLeft}, v,
 			raftautopilot.WithLogger(logging.NewHCLogger(s.log)),
 			raftautopilot.WithPromoter(promotionPolicy{raftautopilot.DefaultPromoter(), s.isResponsive}))
 	})
@@ -286,7 +286,7 @@ func (s *Server) isResponsive(id raft.ServerID) bool {
 	if string(id) == s.id {
 		return true
 	}
-	servers, err := s.raftServers()
+	servers, err := s.raftAndPendingServers()
 	if err != nil {
 		return false
 	}
@@ -302,8 +302,8 @@ func (s *Server) isResponsive(id raft.ServerID) bool {
 	return false
 }
 
-// isActiveMember reports whether the server with the given Raft ID responds and has not reported that it has left.
-func (s *Server) isActiveMember(id raft.ServerID) bool {
+// respondsAndHasNotLeft reports whether the server with the given Raft ID responds and has not reported that it has left.
+func (s *Server) respondsAndHasNotLeft(id raft.ServerID) bool {
 	for _, server := range s.roster.RespondingServers() {
 		if server.RaftID == string(id) {
 			return server.Status != gossip.StatusLeft
@@ -312,9 +312,9 @@ func (s *Server) isActiveMember(id raft.ServerID) bool {
 	return s.isResponsive(id) // the last probe may have failed a while ago
 }
 
-// raftServers returns the servers in the Raft configuration, and the alive servers that will be added to it. The latter
+// raftAndPendingServers returns the servers in the Raft configuration, and the alive servers that will be added to it. The latter
 // are non-voters.
-func (s *Server) raftServers() ([]consensus.Server, error) {
+func (s *Server) raftAndPendingServers() ([]consensus.Server, error) {
 	servers, _, err := s.node.Configuration()
 	if err != nil {
 		return nil, err
@@ -322,10 +322,10 @@ func (s *Server) raftServers() ([]consensus.Server, error) {
 	return withPendingServers(servers, s.Servers()), nil
 }
 
-func withPendingServers(servers []consensus.Server, members []gossip.Server) []consensus.Server {
-	all := slices.Clone(servers)
+func withPendingServers(raftServers []consensus.Server, members []gossip.Server) []consensus.Server {
+	all := slices.Clone(raftServers)
 	for _, m := range members {
-		inRaft := slices.ContainsFunc(servers, func(p consensus.Server) bool { return p.ID == m.RaftID })
+		inRaft := slices.ContainsFunc(raftServers, func(p consensus.Server) bool { return p.ID == m.RaftID })
 		if m.Status == gossip.StatusAlive && !inRaft {
 			all = append(all, consensus.Server{ID: m.RaftID, Address: m.Addr})
 		}
@@ -355,7 +355,7 @@ func (s *Server) rpcHandlers() []rpc.Registration {
 		s.roster.DescribeHandler(),
 		rpc.Handle(methodHash, s.stateChecker.handleHashRequest),
 		rpc.Handle(methodProgress, func(context.Context, *emptyRequest) (*logProgress, error) {
-			return s.localProgress(), nil
+			return s.localLogProgress(), nil
 		}),
 	}
 }
@@ -400,10 +400,10 @@ func (s *Server) ClusterComponents(tasks []leader.Task) []lifecycle.Component {
 			s.runLeaderTasks(ctx, tasks)
 			return nil
 		}},
-		{Name: "leader watch", Run: s.watchLeader},
-		{Name: "identity", Run: s.syncClusterInfo},
-		{Name: "other clusters", Run: s.watchOtherClusters},
-		{Name: "recovery without this server", Run: s.rejoinIfSuperseded},
+		{Name: "leader watch", Run: s.abortQueriesWhileLeaderless},
+		{Name: "identity", Run: s.propagateClusterInfo},
+		{Name: "other clusters", Run: s.switchToDiscoveredClusters},
+		{Name: "recovery without this server", Run: s.resetWhenSuperseded},
 		{Name: "state comparison", Run: s.stateChecker.run},
 	}
 	if s.cfg.WAN != nil {
@@ -411,15 +411,15 @@ func (s *Server) ClusterComponents(tasks []leader.Task) []lifecycle.Component {
 			Name: "wan join",
 			Run: func(ctx context.Context, ready func()) error {
 				ready()
-				return joinWAN(ctx, s.id, s.roster, s.cfg.WAN, s.log)
+				return keepLANServersInWAN(ctx, s.id, s.roster, s.cfg.WAN, s.log)
 			},
 		})
 	}
 	return cluster
 }
 
-// watchLeader aborts blocking queries while this server has no leader.
-func (s *Server) watchLeader(ctx context.Context, ready func()) error {
+// abortQueriesWhileLeaderless aborts blocking queries while this server has no leader.
+func (s *Server) abortQueriesWhileLeaderless(ctx context.Context, ready func()) error {
 	ready()
 	s.engine.WatchLeader(ctx, max(s.cfg.LeaderHold, time.Second), func() (bool, <-chan struct{}) {
 		l, changed := s.node.Leadership().Watch()
@@ -446,9 +446,9 @@ func (s *Server) runBootstrap(ctx context.Context, ready func()) error {
 // them like a new term, because it invalidates all that they have derived from the state.
 func (s *Server) runLeaderTasks(ctx context.Context, resourceTasks []leader.Task) {
 	tasks := []leader.Task{
-		{Name: "log format", Run: s.format.raiseFormat},
-		{Name: "number of voters", Run: s.recordVoterCount},
-		{Name: "state comparison", Run: s.stateChecker.writeMarks},
+		{Name: "log format", Run: s.format.runFormatUpgrades},
+		{Name: "number of voters", Run: s.trackMaxVoterCount},
+		{Name: "state comparison", Run: s.stateChecker.writeHashMarksPeriodically},
 		{Name: "autopilot", Run: s.autopilot.run},
 		{Name: "members", Run: s.reconciler.run},
 	}
@@ -538,7 +538,7 @@ func (s *Server) Raft() *consensus.Node { return s.node }
 func (s *Server) AppliedIndex() uint64 { return s.fsm.AppliedIndex() }
 
 // LastIndex returns the index of this server's newest log entry.
-func (s *Server) LastIndex() uint64 { return s.localProgress().LastIndex }
+func (s *Server) LastIndex() uint64 { return s.localLogProgress().LastIndex }
 
 // Leadership returns the current leader, as far as this server knows it.
 func (s *Server) Leadership() *watchable.Value[consensus.Leadership] { return s.node.Leadership() }
@@ -593,20 +593,21 @@ func (s *Server) Peers() []string {
 	return addrs
 }
 
-// checkSender returns the response if it comes from server, and an error otherwise: after a server was replaced, gossip
-// may briefly report the old one at the address where the new one responds. The old server would then count as alive.
-func (p *logProgress) checkSender(server gossip.Server, err error) (*logProgress, error) {
-	if err != nil {
-		return nil, err
+// checkSender returns the response if it comes from expected, and an error otherwise: after a server was replaced,
+// gossip may briefly report the old one at the address where the new one responds. The old server would then count as
+// alive.
+func (p *logProgress) checkSender(expected gossip.Server, rpcErr error) (*logProgress, error) {
+	if rpcErr != nil {
+		return nil, rpcErr
 	}
-	if p.ID != "" && p.ID != server.RaftID {
-		return nil, fmt.Errorf("server %s answers at %s, not %s", p.ID, server.Addr, server.RaftID)
+	if p.ID != "" && p.ID != expected.RaftID {
+		return nil, fmt.Errorf("server %s answers at %s, not %s", p.ID, expected.Addr, expected.RaftID)
 	}
 	return p, nil
 }
 
-// localProgress returns this server's position in the log.
-func (s *Server) localProgress() *logProgress {
+// localLogProgress returns this server's position in the log.
+func (s *Server) localLogProgress() *logProgress {
 	stats := s.node.Stats()
 	p := &logProgress{ID: s.id, Format: s.db.NewestFormat()}
 	p.LastTerm, _ = strconv.ParseUint(stats["last_log_term"], 10, 64)
@@ -632,15 +633,15 @@ func (s *Server) Stats() map[string]map[string]string {
 	}
 }
 
-// watchMembers returns the LAN members, with the servers as the roster has them, and a channel that is closed when
+// membersAndChangeChan returns the LAN members, with the servers as the roster has them, and a channel that is closed when
 // they change.
-func (s *Server) watchMembers() ([]gossip.Member, <-chan struct{}) {
+func (s *Server) membersAndChangeChan() ([]gossip.Member, <-chan struct{}) {
 	_, changed := s.roster.Changes().Watch()
 	return s.roster.Members(), changed
 }
 
-// watchServers returns [Server.Servers] and a channel that is closed when they may have changed.
-func (s *Server) watchServers() ([]gossip.Server, <-chan struct{}) {
+// serversAndChangeChan returns [Server.Servers] and a channel that is closed when they may have changed.
+func (s *Server) serversAndChangeChan() ([]gossip.Server, <-chan struct{}) {
 	_, changed := s.roster.Changes().Watch()
 	return s.Servers(), changed
 }
@@ -651,7 +652,7 @@ func (s *Server) Servers() []gossip.Server { return s.roster.Servers() }
 // Roster returns the servers of this datacenter as they describe themselves.
 func (s *Server) Roster() *roster.Roster { return s.roster }
 
-func filterServers(members []gossip.Member) []gossip.Server {
+func serversFromMembers(members []gossip.Member) []gossip.Server {
 	var out []gossip.Server
 	for _, m := range members {
 		if server, ok := gossip.ServerFromMember(m); ok {

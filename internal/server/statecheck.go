@@ -33,11 +33,11 @@ type stateHash struct {
 	took  time.Duration
 }
 
-// stateChecker detects a server whose state has diverged from that of the others. All servers apply the same log, so
+// divergenceChecker detects a server whose state has diverged from that of the others. All servers apply the same log, so
 // they must hold the same rows. The leader periodically writes a mark to the log; every server hashes its state at the
 // mark and requests the hashes of the others. A server that differs from a majority with equal hashes sets its log
 // aside, starts as a new server and receives all data again.
-type stateChecker struct {
+type divergenceChecker struct {
 	id       string        // this server's Raft ID
 	interval time.Duration // between two marks; 0 disables them
 	log      *slog.Logger
@@ -49,8 +49,8 @@ type stateChecker struct {
 	hash     watchable.Value[stateHash]
 }
 
-// writeMarks is the leader task that periodically writes a mark to the log.
-func (c *stateChecker) writeMarks(ctx context.Context) error {
+// writeHashMarksPeriodically is the leader task that periodically writes a mark to the log.
+func (c *divergenceChecker) writeHashMarksPeriodically(ctx context.Context) error {
 	if c.interval == 0 {
 		return nil
 	}
@@ -63,7 +63,7 @@ func (c *stateChecker) writeMarks(ctx context.Context) error {
 }
 
 // run hashes the state at each mark and compares it with the other servers, until ctx is canceled.
-func (c *stateChecker) run(ctx context.Context, ready func()) error {
+func (c *divergenceChecker) run(ctx context.Context, ready func()) error {
 	ready()
 	for {
 		marked, changed := c.fsm.Marked().Watch()
@@ -74,7 +74,7 @@ func (c *stateChecker) run(ctx context.Context, ready func()) error {
 				c.log.Error("could not hash the state", "index", marked.Index, "error", err)
 			} else {
 				c.hash.Set(stateHash{index: marked.Index, sum: sum.Sum(nil), took: time.Since(start)})
-				c.compareWithPeers(ctx)
+				c.compareAndResetIfDiverged(ctx)
 			}
 			c.fsm.ReleaseMark(marked.Index)
 		}
@@ -87,7 +87,7 @@ func (c *stateChecker) run(ctx context.Context, ready func()) error {
 }
 
 // handleHashRequest returns this server's hash at a mark to another server. It waits until the state is hashed.
-func (c *stateChecker) handleHashRequest(ctx context.Context, req *hashRequest) (*hashResponse, error) {
+func (c *divergenceChecker) handleHashRequest(ctx context.Context, req *hashRequest) (*hashResponse, error) {
 	for {
 		local, changed := c.hash.Watch()
 		switch {
@@ -104,9 +104,9 @@ func (c *stateChecker) handleHashRequest(ctx context.Context, req *hashRequest) 
 	}
 }
 
-// compareWithPeers requests the other servers' hashes at the mark of this server's newest hash. It ignores servers of
+// compareAndResetIfDiverged requests the other servers' hashes at the mark of this server's newest hash. It ignores servers of
 // other versions, because they may encode the same rows differently.
-func (c *stateChecker) compareWithPeers(ctx context.Context) {
+func (c *divergenceChecker) compareAndResetIfDiverged(ctx context.Context) {
 	local := c.hash.Get()
 	peers, _, err := c.node.Configuration()
 	if err != nil || len(peers) < 2 {

@@ -25,12 +25,12 @@ import (
 // otherClusterRetryInterval is the time between two attempts to reach the servers of another cluster.
 const otherClusterRetryInterval = 5 * time.Second
 
-// watchOtherClusters waits until gossip finds another cluster and switches to it if possible, until ctx is canceled.
-func (s *Server) watchOtherClusters(ctx context.Context, ready func()) error {
+// switchToDiscoveredClusters waits until gossip finds another cluster and switches to it if possible, until ctx is canceled.
+func (s *Server) switchToDiscoveredClusters(ctx context.Context, ready func()) error {
 	ready()
 	for logged := ""; ctx.Err() == nil; {
 		others, changed := s.cfg.LAN.ForeignServers().Watch()
-		retry, err := s.switchCluster(ctx, others)
+		retry, err := s.abandonForOtherCluster(ctx, others)
 		if err != nil && err.Error() != logged {
 			logged = err.Error()
 			s.log.Warn("found another cluster; both clusters stay separate", "server", others[0].Name, "address", others[0].Addr,
@@ -48,23 +48,23 @@ func (s *Server) watchOtherClusters(ctx context.Context, ready func()) error {
 	return nil
 }
 
-// switchCluster abandons this server's cluster and joins that of others. It does nothing if there is no other cluster,
-// or if the other server abandons its own instead. It fails if this server's cluster must be kept or the other servers
-// do not respond; retry is true in the second case.
-func (s *Server) switchCluster(ctx context.Context, others []gossip.Server) (retry bool, err error) {
+// abandonForOtherCluster abandons this server's cluster and joins that of foreignServers. It does nothing if there is
+// no other cluster, or if the other server abandons its own instead. It fails if this server's cluster must be kept or
+// the other servers do not respond; retry is true in the second case.
+func (s *Server) abandonForOtherCluster(ctx context.Context, foreignServers []gossip.Server) (retry bool, err error) {
 	localCluster := s.cfg.Identity.Get().Cluster
-	if localCluster == "" || len(others) == 0 || others[0].ClusterID == localCluster {
+	if localCluster == "" || len(foreignServers) == 0 || foreignServers[0].ClusterID == localCluster {
 		return false, nil
 	}
 	if err := s.checkClusterEmpty(); err != nil {
 		return false, err
 	}
-	for _, other := range others {
+	for _, other := range foreignServers {
 		if other.ClusterID == localCluster {
 			continue
 		}
 		callCtx, cancel := context.WithTimeout(ctx, rpcTimeout)
-		response, callErr := s.queryOtherCluster(callCtx, other)
+		response, callErr := s.fetchForeignBootstrapStatus(callCtx, other)
 		cancel()
 		if callErr == nil && response.Starting {
 			callErr = fmt.Errorf("server %s is still starting", other.Name)
@@ -84,9 +84,9 @@ func (s *Server) switchCluster(ctx context.Context, others []gossip.Server) (ret
 	return true, err
 }
 
-// queryOtherCluster requests the state of a server that gossip reports in another cluster. The connection names that
+// fetchForeignBootstrapStatus requests the state of a server that gossip reports in another cluster. The connection names that
 // cluster, so a server rejects it if the report is false.
-func (s *Server) queryOtherCluster(ctx context.Context, other gossip.Server) (*bootstrapResponse, error) {
+func (s *Server) fetchForeignBootstrapStatus(ctx context.Context, other gossip.Server) (*bootstrapResponse, error) {
 	pool := s.cfg.Pool.WithIdentity(identity.Peer{Server: s.id, Cluster: other.ClusterID, Strict: true})
 	defer func() { _ = pool.Close() }() // there are no pending calls
 	return rpc.Call(ctx, pool, other.Addr, methodBootstrap, &bootstrapRequest{Proposer: s.id})

@@ -44,7 +44,7 @@ func TestForgedOtherClusterIsNotConfirmed(t *testing.T) {
 
 	s := &Server{id: "a", cfg: Config{Pool: rpc.NewPool(rpc.PoolConfig{})}}
 	for cluster, confirmed := range map[string]bool{"real": true, "forged": false} {
-		_, err := s.queryOtherCluster(t.Context(), gossip.Server{Addr: ln.Addr().String(), ClusterID: cluster})
+		_, err := s.fetchForeignBootstrapStatus(t.Context(), gossip.Server{Addr: ln.Addr().String(), ClusterID: cluster})
 		if (err == nil) != confirmed {
 			t.Errorf("cluster %q: got the error %v, want confirmed = %t", cluster, err, confirmed)
 		}

@@ -16,11 +16,11 @@ import (
 // wanJoinInterval is how often a server checks that all servers of its datacenter are in the WAN pool.
 const wanJoinInterval = time.Minute
 
-// joinWAN adds all servers of the LAN pool to the WAN pool, so that joining one server of another datacenter is enough.
-// id is this server's Raft ID. It returns nil when ctx is canceled.
+// keepLANServersInWAN adds all servers of the LAN pool to the WAN pool, so that joining one server of another
+// datacenter is enough. It returns nil when ctx is canceled.
 //
 // Members are compared by name: in the WAN pool they may have other addresses (`advertise_addr_wan`).
-func joinWAN(ctx context.Context, id string, lan *roster.Roster, wan *gossip.Pool, log *slog.Logger) error {
+func keepLANServersInWAN(ctx context.Context, localRaftID string, lan *roster.Roster, wan *gossip.Pool, log *slog.Logger) error {
 	foreign := foreignServers{}
 	for {
 		_, changed := lan.Changes().Watch()
@@ -36,7 +36,7 @@ func joinWAN(ctx context.Context, id string, lan *roster.Roster, wan *gossip.Poo
 		}
 		for _, server := range lan.Servers() {
 			name := strings.ToLower(gossip.WANName(server.Name, server.Datacenter))
-			if server.Status != gossip.StatusAlive || server.WANAddr == "" || in[name] || server.RaftID == id {
+			if server.Status != gossip.StatusAlive || server.WANAddr == "" || in[name] || server.RaftID == localRaftID {
 				continue
 			}
 			if _, err := wan.Join(ctx, []string{server.WANAddr}); err != nil {
@@ -57,13 +57,13 @@ type foreignServers map[string]time.Time
 
 // update records the foreign servers and returns the names of those present for longer than wanJoinInterval. A starting
 // server needs some time to find its LAN peers.
-func (f foreignServers) update(lan, wan []gossip.Member, now time.Time) (names []string) {
+func (f foreignServers) update(lan, wan []gossip.Member, now time.Time) (overdue []string) {
 	if len(lan) == 0 {
 		return nil // the pool has not started
 	}
 	datacenter := lan[0].Tags["dc"]
 	present := map[string]bool{}
-	for _, server := range filterServers(wan) {
+	for _, server := range serversFromMembers(wan) {
 		inLAN := slices.ContainsFunc(lan, func(m gossip.Member) bool {
 			return strings.EqualFold(gossip.WANName(m.Name, datacenter), server.Name)
 		})
@@ -74,9 +74,9 @@ func (f foreignServers) update(lan, wan []gossip.Member, now time.Time) (names [
 		if since, known := f[server.Name]; !known {
 			f[server.Name] = now
 		} else if now.Sub(since) >= wanJoinInterval {
-			names = append(names, server.Name)
+			overdue = append(overdue, server.Name)
 		}
 	}
 	maps.DeleteFunc(f, func(name string, _ time.Time) bool { return !present[name] })
-	return names
+	return overdue
 }

@@ -152,7 +152,7 @@ func (s *Scheduler) runSchedule(ctx context.Context, settings Settings, cluster 
 	s.status.Set(Status{Location: r.Storage.String(), Interval: settings.Interval, Since: time.Now()})
 	retry := backoff.New(min(minBackoff, settings.Interval), min(maxBackoff, settings.Interval))
 	for {
-		delay, err := r.saveIfDue(ctx)
+		delay, err := r.saveAndPruneIfDue(ctx)
 		if ctx.Err() != nil {
 			return
 		}
@@ -180,8 +180,8 @@ type snapshotJob struct {
 	foreignLogged bool
 }
 
-// saveIfDue saves a snapshot if one is due, and returns the time until the next one.
-func (r *snapshotJob) saveIfDue(ctx context.Context) (time.Duration, error) {
+// saveAndPruneIfDue saves a snapshot if one is due, and returns the time until the next one.
+func (r *snapshotJob) saveAndPruneIfDue(ctx context.Context) (time.Duration, error) {
 	info := r.cluster()
 	cluster := info.ID[:min(len(info.ID), clusterDigits)]
 	stored, others, err := r.listSnapshots(ctx, cluster)
@@ -194,13 +194,13 @@ func (r *snapshotJob) saveIfDue(ctx context.Context) (time.Duration, error) {
 			"place", r.Storage.String(), "number", others, "cluster", cluster)
 	}
 	start := time.Now()
-	if last := newestSnapshot(stored, start); !last.Time.IsZero() {
+	if last := newestNonFutureSnapshot(stored, start); !last.Time.IsZero() {
 		r.status.Update(func(status Status) Status { status.Last = last; return status })
 		if wait := last.Time.Add(r.Interval).Sub(start); wait > 0 && last.Index >= info.MinIndex {
 			return wait, nil
 		}
 	}
-	path, index, err := r.writeTempSnapshot(ctx)
+	path, index, err := r.writeVerifiedTempSnapshot(ctx)
 	defer os.Remove(path) // fails if Put has renamed it
 	if err != nil {
 		return 0, r.addDiskFullHint(err)
@@ -232,8 +232,8 @@ func (r *snapshotJob) saveIfDue(ctx context.Context) (time.Duration, error) {
 	return max(0, r.Interval-time.Since(start)), nil
 }
 
-// writeTempSnapshot saves the state to a temporary file and verifies it. The caller removes the file.
-func (r *snapshotJob) writeTempSnapshot(ctx context.Context) (path string, index uint64, err error) {
+// writeVerifiedTempSnapshot saves the state to a temporary file and verifies it. The caller removes the file.
+func (r *snapshotJob) writeVerifiedTempSnapshot(ctx context.Context) (path string, index uint64, err error) {
 	dir := cmp.Or(r.TempDir, os.TempDir())
 	if d, ok := r.Storage.(Directory); ok {
 		dir = string(d) // so that it can be renamed

@@ -27,21 +27,21 @@ func TestIntegrationFullDisk(t *testing.T) {
 	}()
 	state := &fakeSaver{state: "x"}
 	r := &snapshotJob{Scheduler: newScheduler(), cluster: clusterA, Settings: Settings{Interval: time.Nanosecond, Retain: 1, Storage: Directory(dir)}, save: state.save}
-	if _, err := r.saveIfDue(t.Context()); err != nil {
+	if _, err := r.saveAndPruneIfDue(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	kept := listFileNames(t, dir)
 	random := make([]byte, 2<<20)
 	_, _ = rand.Read(random) // never fails
 	state.state = string(random)
-	if _, err := r.saveIfDue(t.Context()); err == nil || !strings.Contains(err.Error(), "no space left on device: free space on this disk") {
+	if _, err := r.saveAndPruneIfDue(t.Context()); err == nil || !strings.Contains(err.Error(), "no space left on device: free space on this disk") {
 		t.Errorf("on a full disk: got %v", err)
 	}
 	if got := listFileNames(t, dir); !slices.Equal(got, kept) || len(got) != 1 {
 		t.Errorf("after the failure there are %q, want %q", got, kept)
 	}
 	state.state = "y"
-	if _, err := r.saveIfDue(t.Context()); err != nil {
+	if _, err := r.saveAndPruneIfDue(t.Context()); err != nil {
 		t.Error(err)
 	}
 	if got := listFileNames(t, dir); len(got) != 1 || !strings.HasSuffix(got[0], "-3-aaaaaaaa.snap") {

@@ -198,7 +198,7 @@ func TestCorruptSnapshotIsNotKept(t *testing.T) {
 	state := &fakeSaver{state: strings.Repeat("state ", 1000)}
 	r := &snapshotJob{Scheduler: newScheduler(), cluster: clusterA, Settings: Settings{Interval: time.Hour, Retain: 1, Storage: Directory(dir)}}
 	r.save = func(ctx context.Context, w io.Writer) error { return state.save(ctx, &truncatingWriter{w, 100}) }
-	if _, err := r.saveIfDue(t.Context()); err == nil || !strings.HasPrefix(err.Error(), "the snapshot is damaged: ") {
+	if _, err := r.saveAndPruneIfDue(t.Context()); err == nil || !strings.HasPrefix(err.Error(), "the snapshot is damaged: ") {
 		t.Errorf("got %v, want that the snapshot is damaged", err)
 	}
 	if got := listFileNames(t, dir); len(got) > 0 {
@@ -248,7 +248,7 @@ func TestWrongClocks(t *testing.T) {
 	now := time.Date(2026, 12, 23, 21, 0, 0, 0, time.UTC)
 	at := func(d time.Duration) Snapshot { return Snapshot{Name: d.String(), Time: now.Add(d)} }
 	list := []Snapshot{at(-2 * time.Hour), at(-time.Hour), at(0), at(1000 * time.Hour), at(2000 * time.Hour)}
-	if got := newestSnapshot(list, now); got != at(0) {
+	if got := newestNonFutureSnapshot(list, now); got != at(0) {
 		t.Errorf("the newest snapshot is %v, want that of now", got)
 	}
 	if got, want := snapshotsToPrune(list, at(0), 2), list[:2]; !slices.Equal(got, want) {

@@ -62,29 +62,29 @@ func tempSnapshotPath(dir, datacenter, node string) string {
 	return filepath.Join(dir, "."+namePrefix+datacenter+"-"+url.PathEscape(node)+".partial")
 }
 
-// listSnapshots returns the snapshots that cluster has saved for this datacenter, oldest first, and the number that
-// other clusters have saved for it.
-func (r *snapshotJob) listSnapshots(ctx context.Context, cluster string) (list []Snapshot, others int, err error) {
+// listSnapshots returns the snapshots that this cluster has saved for this datacenter, oldest first, and the number
+// that other clusters have saved for it.
+func (r *snapshotJob) listSnapshots(ctx context.Context, clusterIDPrefix string) (list []Snapshot, numForeign int, err error) {
 	files, err := r.Storage.List(ctx)
 	if err != nil {
 		return nil, 0, err
 	}
 	for _, f := range files {
-		if s, ok := parseSnapshotName(r.Datacenter, f); ok && s.Cluster == cluster {
+		if s, ok := parseSnapshotName(r.Datacenter, f); ok && s.Cluster == clusterIDPrefix {
 			list = append(list, s)
 		} else if ok {
-			others++
+			numForeign++
 		}
 	}
 	slices.SortFunc(list, func(a, b Snapshot) int {
 		return cmp.Or(a.Time.Compare(b.Time), cmp.Compare(a.Index, b.Index))
 	})
-	return list, others, nil
+	return list, numForeign, nil
 }
 
-// newestSnapshot returns the newest snapshot, or the zero Snapshot. It ignores those that a server with a wrong clock saved
+// newestNonFutureSnapshot returns the newest snapshot, or the zero Snapshot. It ignores those that a server with a wrong clock saved
 // in the future: there would be no new ones until then.
-func newestSnapshot(sorted []Snapshot, now time.Time) Snapshot {
+func newestNonFutureSnapshot(sorted []Snapshot, now time.Time) Snapshot {
 	for _, s := range slices.Backward(sorted) {
 		if !s.Time.After(now.Add(time.Minute)) {
 			return s

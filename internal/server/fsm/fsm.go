@@ -83,7 +83,7 @@ func (m *Machine) WaitApplied(ctx context.Context, index uint64) error {
 	return nil
 }
 
-func (m *Machine) setApplied(index uint64) {
+func (m *Machine) publishAppliedIndex(index uint64) {
 	m.applied.Store(index)
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -113,18 +113,18 @@ func (m *Machine) ApplyBatch(logs []*raft.Log) []any {
 			m.entries = append(m.entries, store.Entry{Index: l.Index, Type: e.Type, Body: e.Body})
 			m.responseIndexes = append(m.responseIndexes, i)
 		case len(e.Body) > 0:
-			m.applyEntries(responses) // the published state must not contain later entries
+			m.applyBufferedEntries(responses) // the published state must not contain later entries
 			tx, _ := m.db.Read()
 			m.marked.Set(Marked{Index: l.Index, Tx: tx})
 		}
 	}
-	m.applyEntries(responses)
-	m.setApplied(logs[len(logs)-1].Index)
+	m.applyBufferedEntries(responses)
+	m.publishAppliedIndex(logs[len(logs)-1].Index)
 	return responses
 }
 
-// applyEntries applies m.entries in one transaction.
-func (m *Machine) applyEntries(responses []any) {
+// applyBufferedEntries applies m.entries in one transaction.
+func (m *Machine) applyBufferedEntries(responses []any) {
 	if len(m.entries) == 0 {
 		return
 	}
@@ -202,7 +202,7 @@ func (m *Machine) restoreFrom(r io.Reader) error {
 	if err := m.db.Load(r); err != nil {
 		return fmt.Errorf("restore: %w", err)
 	}
-	m.setApplied(applied)
+	m.publishAppliedIndex(applied)
 	return nil
 }
 

@@ -27,7 +27,7 @@ type changesResponse struct {
 
 // Routes returns the route that reads the history. On a client agent r is nil: a server handles the request.
 func Routes(r *Recorder) []httpapi.Route {
-	return []httpapi.Route{{Method: http.MethodGet, Pattern: Path, Where: httpapi.Server, Handle: r.handleChanges}}
+	return []httpapi.Route{{Method: http.MethodGet, Pattern: Path, Where: httpapi.Server, Handle: r.handleListChanges}}
 }
 
 // Wait limits of a blocking query, as for the other routes.
@@ -40,7 +40,7 @@ const (
 // few responses.
 const batchDelay = 200 * time.Millisecond
 
-func (r *Recorder) handleChanges(ctx context.Context, req *httpapi.Request) (*httpapi.Response, error) {
+func (r *Recorder) handleListChanges(ctx context.Context, req *httpapi.Request) (*httpapi.Response, error) {
 	auth, err := r.cfg.Authz.Resolve(ctx, req.Options.Token)
 	if err != nil {
 		return nil, err

@@ -65,8 +65,8 @@ func (h *history) merge(changes []Change) {
 	h.add(changes...)
 }
 
-// extendBegin moves the start of the history back to begin, after another server's history was merged.
-func (h *history) extendBegin(begin time.Time) {
+// moveStartBack moves the start of the history back to begin, after another server's history was merged.
+func (h *history) moveStartBack(begin time.Time) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if begin.Before(h.begin) {

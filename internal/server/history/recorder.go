@@ -52,7 +52,7 @@ type Recorder struct {
 	cfg Config
 	*history
 	started time.Time
-	missed  gap
+	missed  historyGap
 	queue   changeQueue
 	// fetchHistory requests the history of the server at addr and calls receive with each chunk.
 	fetchHistory func(ctx context.Context, addr string, req *transferRequest, receive func(*transferChunk) error) error
@@ -62,7 +62,7 @@ type Recorder struct {
 // New returns a Recorder that is not running yet.
 func New(cfg Config) *Recorder {
 	now := time.Now()
-	r := &Recorder{cfg: cfg, history: newHistory(now), started: now, missed: gap{wake: make(chan struct{}, 1)}}
+	r := &Recorder{cfg: cfg, history: newHistory(now), started: now, missed: historyGap{wake: make(chan struct{}, 1)}}
 	r.queue.wake = make(chan struct{}, 1)
 	r.fetchHistory = func(ctx context.Context, addr string, req *transferRequest, receive func(*transferChunk) error) error {
 		return rpc.OpenStream(ctx, cfg.Pool, addr, transferStream, req, receive)
@@ -87,9 +87,9 @@ func (r *Recorder) Run(ctx context.Context, ready func()) error {
 	ready()
 	var wg sync.WaitGroup
 	defer wg.Wait()
-	wg.Go(func() { r.watchState(ctx) })
-	wg.Go(func() { r.watchMembers(ctx) })
-	wg.Go(func() { r.watchLeader(ctx) })
+	wg.Go(func() { r.recordCatalogAndRaftChanges(ctx) })
+	wg.Go(func() { r.recordMemberChanges(ctx) })
+	wg.Go(func() { r.recordLeaderChanges(ctx) })
 	wg.Go(func() { r.backfillGaps(ctx) })
 	wg.Go(func() {
 		for {
@@ -107,9 +107,9 @@ func (r *Recorder) Run(ctx context.Context, ready func()) error {
 	return nil
 }
 
-// watchState records changes of the state and of the Raft configuration once the server has caught up: while it starts,
+// recordCatalogAndRaftChanges records changes of the state and of the Raft configuration once the server has caught up: while it starts,
 // it replays old log entries.
-func (r *Recorder) watchState(ctx context.Context) {
+func (r *Recorder) recordCatalogAndRaftChanges(ctx context.Context) {
 	for r.cfg.ReadBarrier(ctx) != nil {
 		if !backoff.Sleep(ctx, barrierRetryInterval) {
 			return
@@ -119,7 +119,7 @@ func (r *Recorder) watchState(ctx context.Context) {
 	_, stop := r.cfg.State.Subscribe(r.onCommit)
 	defer stop()
 	r.missed.extendAndSignal(r.started, time.Now())
-	r.watchConfiguration(ctx)
+	r.recordRaftConfigChanges(ctx)
 }
 
 // onCommit is called by the goroutine that applies the log.
@@ -142,7 +142,7 @@ func (r *Recorder) onCommit(c store.Commit) {
 		case catalog.TableServices:
 			before, _ := change.Before.(*catalog.Service)
 			after, _ := change.After.(*catalog.Service)
-			if found, ok := diffService(before, after, now); ok {
+			if found, ok := diffServiceRegistration(before, after, now); ok {
 				list = append(list, found)
 			}
 		}
@@ -212,7 +212,7 @@ func diffCheck(before, after *catalog.Check, now time.Time) (Change, bool) {
 		// because a server that restarts finds all members as if they were new.
 		return Change{Time: now, Kind: Member, Node: c.Node, After: gossip.StatusAlive.String()}, before == nil && after.Status == api.Passing
 	}
-	was, is := checkState(before), checkState(after)
+	was, is := healthStatusOrMaintenance(before), healthStatusOrMaintenance(after)
 	if was == is || was == "" && is == api.Passing || was == api.Passing && is == "" {
 		return Change{}, false
 	}
@@ -235,15 +235,15 @@ func diffCheck(before, after *catalog.Check, now time.Time) (Change, bool) {
 	switch {
 	case after == nil:
 	case after.IsMaintenance():
-		found.Reason = truncateReason(after.Notes)
+		found.Reason = truncatedFirstLine(after.Notes)
 	default:
-		found.Reason = truncateReason(after.Output)
+		found.Reason = truncatedFirstLine(after.Output)
 	}
 	return found, true
 }
 
-// checkState returns the state of a check, or "" for nil.
-func checkState(c *catalog.Check) string {
+// healthStatusOrMaintenance returns the state of a check, or "" for nil.
+func healthStatusOrMaintenance(c *catalog.Check) string {
 	switch {
 	case c == nil:
 		return ""
@@ -254,9 +254,9 @@ func checkState(c *catalog.Check) string {
 	}
 }
 
-// truncateReason returns the first line of text that is not empty, with at most maxReason bytes. It is a copy, so
+// truncatedFirstLine returns the first line of text that is not empty, with at most maxReason bytes. It is a copy, so
 // that the history does not keep the whole text in memory.
-func truncateReason(text string) string {
+func truncatedFirstLine(text string) string {
 	line, _, _ := strings.Cut(strings.TrimSpace(text), "\n")
 	if len(line) > maxReason {
 		end := maxReason
@@ -268,8 +268,8 @@ func truncateReason(text string) string {
 	return strings.Clone(strings.TrimSpace(line))
 }
 
-// diffService returns the change between two versions of an instance, of which one may be nil.
-func diffService(before, after *catalog.Service, now time.Time) (Change, bool) {
+// diffServiceRegistration returns the change between two versions of an instance, of which one may be nil.
+func diffServiceRegistration(before, after *catalog.Service, now time.Time) (Change, bool) {
 	switch {
 	case before == nil && after != nil:
 		return Change{Time: now, Kind: Service, Node: after.Node, Service: after.Service, ServiceID: after.ID, After: stateRegistered}, true
@@ -279,9 +279,9 @@ func diffService(before, after *catalog.Service, now time.Time) (Change, bool) {
 	return Change{}, false
 }
 
-// watchMembers records member changes. A member that this server sees for the first time is not a change: see
+// recordMemberChanges records member changes. A member that this server sees for the first time is not a change: see
 // diffCheck.
-func (r *Recorder) watchMembers(ctx context.Context) {
+func (r *Recorder) recordMemberChanges(ctx context.Context) {
 	states := map[string]gossip.Status{}
 	for {
 		members, changed := r.cfg.Members()
@@ -317,8 +317,8 @@ func (r *Recorder) serverNamesByRaftID() map[string]string {
 	return names
 }
 
-// watchLeader records leader changes. A leader that was elected before this server started is not a change.
-func (r *Recorder) watchLeader(ctx context.Context) {
+// recordLeaderChanges records leader changes. A leader that was elected before this server started is not a change.
+func (r *Recorder) recordLeaderChanges(ctx context.Context) {
 	last, first := "", true
 	for {
 		l, changed := r.cfg.Raft.Leadership().Watch()
@@ -345,8 +345,8 @@ func (r *Recorder) watchLeader(ctx context.Context) {
 	}
 }
 
-// watchConfiguration records changes of the Raft configuration. The initial configuration is not a change.
-func (r *Recorder) watchConfiguration(ctx context.Context) {
+// recordRaftConfigChanges records changes of the Raft configuration. The initial configuration is not a change.
+func (r *Recorder) recordRaftConfigChanges(ctx context.Context) {
 	type server struct{ name, vote string }
 	var last map[string]server
 	for {

@@ -21,9 +21,9 @@ const chunkSize = 1024
 // transferTimeout limits the transfer from one server.
 const transferTimeout = 30 * time.Second
 
-// gap is the time range for which this server has no history and must request it. All methods may be called
+// historyGap is the time range for which this server has no history and must request it. All methods may be called
 // concurrently.
-type gap struct {
+type historyGap struct {
 	wake chan struct{} // signaled by extendAndSignal
 
 	mu       sync.Mutex
@@ -31,7 +31,7 @@ type gap struct {
 	from, to time.Time
 }
 
-func (g *gap) extendAndSignal(from, to time.Time) {
+func (g *historyGap) extendAndSignal(from, to time.Time) {
 	g.extendRange(from, to)
 	select {
 	case g.wake <- struct{}{}:
@@ -39,7 +39,7 @@ func (g *gap) extendAndSignal(from, to time.Time) {
 	}
 }
 
-func (g *gap) extendRange(from, to time.Time) {
+func (g *historyGap) extendRange(from, to time.Time) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if !g.open || from.Before(g.from) {
@@ -52,7 +52,7 @@ func (g *gap) extendRange(from, to time.Time) {
 }
 
 // takeRange closes the gap and returns it, or false if there is none.
-func (g *gap) takeRange() (from, to time.Time, ok bool) {
+func (g *historyGap) takeRange() (from, to time.Time, ok bool) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	ok, g.open = g.open, false
@@ -63,7 +63,7 @@ func (g *gap) takeRange() (from, to time.Time, ok bool) {
 func (r *Recorder) backfillGaps(ctx context.Context) {
 	for {
 		members, changed := r.cfg.Members()
-		others := r.otherServerAddresses(members)
+		others := r.otherAliveServerAddresses(members)
 		wait := expireInterval
 		if from, to, ok := r.missed.takeRange(); ok && (len(others) == 0 || !r.backfillFrom(ctx, others, from, to)) {
 			r.missed.extendRange(from, to)
@@ -85,8 +85,8 @@ func (r *Recorder) backfillGaps(ctx context.Context) {
 	}
 }
 
-// otherServerAddresses returns the addresses of the other servers that are alive.
-func (r *Recorder) otherServerAddresses(members []gossip.Member) (addrs []string) {
+// otherAliveServerAddresses returns the addresses of the other servers that are alive.
+func (r *Recorder) otherAliveServerAddresses(members []gossip.Member) (addrs []string) {
 	for _, m := range members {
 		if s, ok := gossip.ServerFromMember(m); ok && s.Name != r.cfg.Name && s.Status == gossip.StatusAlive {
 			addrs = append(addrs, s.Addr)
@@ -140,7 +140,7 @@ func (r *Recorder) backfillFrom(ctx context.Context, addrs []string, from, to ti
 		}
 	}
 	if from.IsZero() {
-		r.extendBegin(best)
+		r.moveStartBack(best)
 	}
 	return responded
 }

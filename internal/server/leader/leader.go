@@ -85,7 +85,7 @@ func runForTerm(ctx context.Context, term uint64, state func() (State, <-chan st
 
 func runWithRetry(ctx context.Context, task Task, log *slog.Logger) {
 	for delay := minBackoff; ; delay = min(2*delay, maxBackoff) {
-		err := runAndRecover(ctx, task)
+		err := runRecoveringPanic(ctx, task)
 		if err == nil || ctx.Err() != nil {
 			return
 		}
@@ -96,8 +96,8 @@ func runWithRetry(ctx context.Context, task Task, log *slog.Logger) {
 	}
 }
 
-// runAndRecover runs the task once. A panic is returned as an error so that it cannot crash the server.
-func runAndRecover(ctx context.Context, task Task) (err error) {
+// runRecoveringPanic runs the task once. A panic is returned as an error so that it cannot crash the server.
+func runRecoveringPanic(ctx context.Context, task Task) (err error) {
 	defer func() {
 		if p := recover(); p != nil {
 			err = fmt.Errorf("panic: %v", p)

@@ -101,7 +101,7 @@ func readMessage(r io.Reader, m *Message) error {
 	if err != nil {
 		return err
 	}
-	if err := checkStructure(b, maxElements); err != nil {
+	if err := checkMsgpackLimits(b, maxElements); err != nil {
 		return err
 	}
 	if err := codec.Decode(b, m); err != nil {
@@ -115,7 +115,7 @@ func readGreeting(r io.Reader, m codec.Message) error {
 	if err != nil {
 		return err
 	}
-	if err := checkStructure(b, maxGreetingElements(len(b))); err != nil {
+	if err := checkMsgpackLimits(b, maxGreetingElements(len(b))); err != nil {
 		return err
 	}
 	return codec.Decode(b, m)
@@ -140,7 +140,7 @@ func readFrame(r io.Reader, maxBytes uint32) ([]byte, error) {
 
 // VerifyPeer fails unless the peer is a server of cluster.
 func (c *Conn) VerifyPeer(cluster peering.Cluster) error {
-	return verifyServerChain(c.tls.ConnectionState().PeerCertificates, cluster, time.Now())
+	return verifyServerCertChain(c.tls.ConnectionState().PeerCertificates, cluster, time.Now())
 }
 
 // Accept completes the TLS handshake of an incoming connection and reads the Hello. The client certificate is not
@@ -150,7 +150,7 @@ func Accept(ctx context.Context, raw net.Conn, id *Identity) (*Conn, *Hello, err
 	defer cancel()
 	conn := tls.Server(raw, &tls.Config{
 		MinVersion: tls.VersionTLS13, NextProtos: []string{Protocol}, ClientAuth: tls.RequireAnyClientCert, SessionTicketsDisabled: true,
-		GetCertificate: func(*tls.ClientHelloInfo) (*tls.Certificate, error) { return id.currentCertificate(time.Now()) },
+		GetCertificate: func(*tls.ClientHelloInfo) (*tls.Certificate, error) { return id.getOrIssueCertificate(time.Now()) },
 	})
 	if err := conn.HandshakeContext(ctx); err != nil {
 		return nil, nil, err
@@ -258,9 +258,11 @@ func dialAndHandshake(ctx context.Context, dial Dialer, id *Identity, to peering
 		MinVersion: tls.VersionTLS13, NextProtos: []string{Protocol, "h2"}, ServerName: to.ServerName,
 		InsecureSkipVerify: true, // VerifyConnection verifies the certificate, tolerating clock skew
 		VerifyConnection: func(s tls.ConnectionState) error {
-			return verifyServerChain(s.PeerCertificates, to, time.Now())
+			return verifyServerCertChain(s.PeerCertificates, to, time.Now())
 		},
-		GetClientCertificate: func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return id.currentCertificate(time.Now()) },
+		GetClientCertificate: func(*tls.CertificateRequestInfo) (*tls.Certificate, error) {
+			return id.getOrIssueCertificate(time.Now())
+		},
 	})
 	c, w := newConn(conn), &Welcome{}
 	if err = conn.HandshakeContext(ctx); err == nil {

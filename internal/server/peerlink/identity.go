@@ -65,9 +65,9 @@ func (i *Identity) Cluster(ws store.WatchSet) (peering.Cluster, error) {
 // maxClockSkew is the clock skew between two clusters that certificate verification tolerates.
 const maxClockSkew = 2 * time.Hour
 
-// currentCertificate returns this server's certificate. It is replaced after half its lifetime, when another root
+// getOrIssueCertificate returns this server's certificate. It is replaced after half its lifetime, when another root
 // becomes active, and when the clock was set back to before its NotBefore.
-func (i *Identity) currentCertificate(now time.Time) (*tls.Certificate, error) {
+func (i *Identity) getOrIssueCertificate(now time.Time) (*tls.Certificate, error) {
 	i.mu.Lock()
 	defer i.mu.Unlock()
 	tx, _ := i.DB.Read()
@@ -123,8 +123,8 @@ func randomSerial() uint64 {
 	return binary.BigEndian.Uint64(b[:]) | 1<<63
 }
 
-// verifyServerChain fails unless the first certificate belongs to a server of the cluster.
-func verifyServerChain(certs []*x509.Certificate, cluster peering.Cluster, now time.Time) error {
+// verifyServerCertChain fails unless the first certificate belongs to a server of the cluster.
+func verifyServerCertChain(certs []*x509.Certificate, cluster peering.Cluster, now time.Time) error {
 	if len(certs) == 0 {
 		return failure.New(failure.PermissionDenied, "it has no certificate")
 	}

@@ -60,12 +60,12 @@ func TestOnlyServersOfTheOtherClusterAreTrusted(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	own, err := id.currentCertificate(now)
+	own, err := id.getOrIssueCertificate(now)
 	if err != nil {
 		t.Fatal(err)
 	}
 	twin, _ := newIdentity(t, clusterID, now) // the same names, but another root
-	foreign, err := twin.currentCertificate(now)
+	foreign, err := twin.getOrIssueCertificate(now)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -102,7 +102,7 @@ func TestOnlyServersOfTheOtherClusterAreTrusted(t *testing.T) {
 		{"without a certificate", nil, cluster, now, "no certificate"},
 		{"without known roots", parseChain(t, own), peering.Cluster{ServerName: cluster.ServerName}, now, "does not belong to"},
 	} {
-		err := verifyServerChain(c.certs, c.of, c.at)
+		err := verifyServerCertChain(c.certs, c.of, c.at)
 		if (err == nil) != (c.want == "") || err != nil && !strings.Contains(err.Error(), c.want) {
 			t.Errorf("%s: got %v, want %q", c.name, err, c.want)
 		}
@@ -113,14 +113,14 @@ func TestCertificatesAreRenewed(t *testing.T) {
 	t.Parallel()
 	now := time.Now()
 	id, _ := newIdentity(t, clusterID, now)
-	first, err := id.currentCertificate(now)
+	first, err := id.getOrIssueCertificate(now)
 	if err != nil {
 		t.Fatal(err)
 	}
-	if again, err := id.currentCertificate(now.Add(35 * time.Hour)); err != nil || again != first {
+	if again, err := id.getOrIssueCertificate(now.Add(35 * time.Hour)); err != nil || again != first {
 		t.Errorf("replaced in the first half of its life (%v)", err)
 	}
-	if later, err := id.currentCertificate(now.Add(37 * time.Hour)); err != nil || later == first {
+	if later, err := id.getOrIssueCertificate(now.Add(37 * time.Hour)); err != nil || later == first {
 		t.Errorf("not replaced in the second half of its life (%v)", err)
 	}
 }
@@ -129,10 +129,10 @@ func TestCertificateIsReplacedWhenTheClockIsSetBack(t *testing.T) {
 	t.Parallel()
 	now := time.Now()
 	id, _ := newIdentity(t, clusterID, now)
-	if _, err := id.currentCertificate(now.Add(100 * 24 * time.Hour)); err != nil {
+	if _, err := id.getOrIssueCertificate(now.Add(100 * 24 * time.Hour)); err != nil {
 		t.Fatal(err)
 	}
-	cert, err := id.currentCertificate(now)
+	cert, err := id.getOrIssueCertificate(now)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -148,7 +148,7 @@ func TestNonCtlServerIsRejected(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	own, err := id.currentCertificate(time.Now())
+	own, err := id.getOrIssueCertificate(time.Now())
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -23,10 +23,10 @@ const (
 // its cost must be proportional to its size. Real elements are addresses and certificates.
 func maxGreetingElements(size int) int { return 16 + size/4 }
 
-// checkStructure fails if the MessagePack value in b is nested too deeply, or has more than limit elements. It
-// allocates nothing, and covers every field, also unknown ones and those that are added later.
-func checkStructure(b []byte, limit int) error {
-	remaining := int64(limit)
+// checkMsgpackLimits fails if the MessagePack value in b is nested too deeply, or has more than elementLimit elements.
+// It allocates nothing, and covers every field, including unknown ones and those added later.
+func checkMsgpackLimits(b []byte, elementLimit int) error {
+	remaining := int64(elementLimit)
 	var walk func(depth int) error
 	walk = func(depth int) (err error) {
 		var n uint32
@@ -45,7 +45,7 @@ func checkStructure(b []byte, limit int) error {
 			remaining -= int64(n)
 		}
 		if remaining < 0 || depth > maxDepth {
-			return failure.Newf(failure.TooLarge, "it has more than %d elements or %d levels", limit, maxDepth)
+			return failure.Newf(failure.TooLarge, "it has more than %d elements or %d levels", elementLimit, maxDepth)
 		}
 		for i := 0; err == nil && i < values*int(n); i++ {
 			err = walk(depth + 1)

@@ -29,7 +29,7 @@ func (r *Replicator) sharedStateByName(name string) (*endpoint.Shared, error) {
 
 // authorizeTableRead returns the shared state that a request names, if its token is allowed to read tables.
 func (r *Replicator) authorizeTableRead(ctx context.Context, req *httpapi.Request, tables ...string) (*endpoint.Shared, error) {
-	if err := r.requirePrimary(); err != nil {
+	if err := r.requirePrimaryDatacenter(); err != nil {
 		return nil, err
 	}
 	s, err := r.sharedStateByName(req.PathValue("name"))
@@ -44,8 +44,8 @@ func (r *Replicator) authorizeTableRead(ctx context.Context, req *httpapi.Reques
 	return s, nil
 }
 
-// handleListTables serves a blocking query that lists the rows of some tables.
-func (r *Replicator) handleListTables(ctx context.Context, req *httpapi.Request) (*httpapi.Response, error) {
+// handleListRowHashes serves a blocking query that lists the rows of some tables.
+func (r *Replicator) handleListRowHashes(ctx context.Context, req *httpapi.Request) (*httpapi.Response, error) {
 	names := req.Query["table"]
 	s, err := r.authorizeTableRead(ctx, req, names...)
 	if err != nil {
@@ -135,9 +135,9 @@ func (r *Replicator) handleFetchRows(ctx context.Context, req *httpapi.Request) 
 	return encodeResponse(&t, nil, err)
 }
 
-// handleForwarded serves a request that another datacenter has forwarded.
-func (r *Replicator) handleForwarded(ctx context.Context, req *httpapi.Request) (*httpapi.Response, error) {
-	if err := r.requirePrimary(); err != nil {
+// handleWriteFromSecondary serves a request that another datacenter has forwarded.
+func (r *Replicator) handleWriteFromSecondary(ctx context.Context, req *httpapi.Request) (*httpapi.Response, error) {
+	if err := r.requirePrimaryDatacenter(); err != nil {
 		return nil, err
 	}
 	var inner httpapi.WireRequest

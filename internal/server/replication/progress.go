@@ -57,10 +57,10 @@ func (p *Progress) removeStatus(name string) {
 // case.
 const replicationWaitTimeout = 10 * time.Second
 
-// waitForIndexes waits until the replicas have reached the table indexes that the primary datacenter has just sent.
+// waitForReplicaCatchUp waits until the replicas have reached the table indexes that the primary datacenter has just sent.
 // Replication that is backing off after a failure is retried immediately. The wait stops early if it takes too long, or
 // if such a retry fails, too.
-func (p *Progress) waitForIndexes(ctx context.Context, tables map[string]store.Index) {
+func (p *Progress) waitForReplicaCatchUp(ctx context.Context, primaryIndexes map[string]store.Index) {
 	ctx, cancel := context.WithTimeout(ctx, replicationWaitTimeout)
 	defer cancel()
 	received := time.Now()
@@ -74,7 +74,7 @@ func (p *Progress) waitForIndexes(ctx context.Context, tables map[string]store.I
 			}
 			behind = behind || c.Tables == nil
 			for name, index := range c.Tables {
-				behind = behind || index < tables[name]
+				behind = behind || index < primaryIndexes[name]
 			}
 		}
 		if !behind {

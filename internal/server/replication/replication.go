@@ -59,9 +59,9 @@ const (
 func (r *Replicator) Routes() []httpapi.Route {
 	const named = sharedPath + "{name}"
 	return []httpapi.Route{
-		{Method: http.MethodGet, Pattern: named, Where: httpapi.Server, Handle: r.handleListTables, Internal: true},
+		{Method: http.MethodGet, Pattern: named, Where: httpapi.Server, Handle: r.handleListRowHashes, Internal: true},
 		{Method: http.MethodPut, Pattern: named, Where: httpapi.Server, Handle: r.handleFetchRows, Reads: true, Internal: true},
-		{Method: http.MethodPut, Pattern: forwardPath, Where: httpapi.Leader, Handle: r.handleForwarded, Internal: true, RawBody: true, MaxBody: maxForwardedBytes},
+		{Method: http.MethodPut, Pattern: forwardPath, Where: httpapi.Leader, Handle: r.handleWriteFromSecondary, Internal: true, RawBody: true, MaxBody: maxForwardedBytes},
 	}
 }
 
@@ -70,7 +70,7 @@ const maxForwardedBytes = 2 << 20
 
 // LeaderTasks returns one replication task for each resource.
 func (r *Replicator) LeaderTasks() (tasks []leader.Task) {
-	if !r.isSecondary() {
+	if !r.isSecondaryDatacenter() {
 		return nil
 	}
 	for _, s := range r.cfg.Shared {
@@ -79,12 +79,12 @@ func (r *Replicator) LeaderTasks() (tasks []leader.Task) {
 	return tasks
 }
 
-func (r *Replicator) isSecondary() bool { return r.cfg.Primary != r.cfg.Datacenter }
+func (r *Replicator) isSecondaryDatacenter() bool { return r.cfg.Primary != r.cfg.Datacenter }
 
-// requirePrimary fails unless this is the primary datacenter. Without it, two datacenters that each consider the other
+// requirePrimaryDatacenter fails unless this is the primary datacenter. Without it, two datacenters that each consider the other
 // the primary would send a request back and forth.
-func (r *Replicator) requirePrimary() error {
-	if !r.isSecondary() {
+func (r *Replicator) requirePrimaryDatacenter() error {
+	if !r.isSecondaryDatacenter() {
 		return nil
 	}
 	return failure.Newf(failure.Invalid, "datacenter %s is not the primary one: its primary_datacenter is %s; set the same on all agents of all datacenters", r.cfg.Datacenter, r.cfg.Primary)

@@ -48,7 +48,7 @@ func (r *Replicator) replicateSharedState(ctx context.Context, s endpoint.Shared
 	c := &replicationTask{Replicator: r, Shared: s, limiter: rate.NewLimiter(maxRoundsPerSecond, maxRoundsPerSecond), retry: backoff.New(minBackoff, maxBackoff)}
 	defer r.cfg.Progress.removeStatus(s.Name)
 	lastSuccess, reported := time.Now(), false
-	for indexes, err := range client.Watch(ctx, 0, noBackoff{}, c.syncWithBackoff) {
+	for indexes, err := range client.Watch(ctx, 0, noBackoff{}, c.backOffThenSync) {
 		r.cfg.Progress.recordAttempt(s.Name, c.began, indexes, err)
 		switch {
 		case err == nil:
@@ -77,36 +77,36 @@ type replicationTask struct {
 	primaryResponded <-chan struct{} // closed if the primary datacenter has responded since then
 }
 
-// noBackoff leaves the delay after failures to syncWithBackoff.
+// noBackoff leaves the delay after failures to backOffThenSync.
 type noBackoff struct{}
 
 func (noBackoff) Next() time.Duration { return 0 }
 func (noBackoff) Reset()              {}
 
-// syncWithBackoff calls syncOnce. After a failure it first backs off, or waits until the primary datacenter responds to
+// backOffThenSync calls awaitAndReplicateChanges. After a failure it first backs off, or waits until the primary datacenter responds to
 // another request.
-func (c *replicationTask) syncWithBackoff(ctx context.Context, index uint64) (map[string]store.Index, uint64, error) {
+func (c *replicationTask) backOffThenSync(ctx context.Context, waitIndex uint64) (map[string]store.Index, uint64, error) {
 	if c.err != nil {
 		backoff.SleepUntilSignal(ctx, c.primaryResponded, api.ReplicationRetryDelay(c.err, c.retry.Next()))
 	}
 	_, c.primaryResponded = c.cfg.Progress.primaryResponses.Watch()
 	c.began = time.Now()
-	replicated, newIndex, err := c.syncOnce(ctx, index)
+	replicated, newIndex, err := c.awaitAndReplicateChanges(ctx, waitIndex)
 	if c.err = err; err == nil {
 		c.retry.Reset()
 	}
 	return replicated, newIndex, err
 }
 
-// syncOnce waits for a change since index, unless index is 0, and replicates it. It returns the indexes of the
-// replicated tables.
-func (c *replicationTask) syncOnce(ctx context.Context, index uint64) (map[string]store.Index, uint64, error) {
+// awaitAndReplicateChanges waits for a change after waitIndex, unless that is 0, and replicates it. It returns the
+// indexes of the replicated tables.
+func (c *replicationTask) awaitAndReplicateChanges(ctx context.Context, waitIndex uint64) (map[string]store.Index, uint64, error) {
 	if err := c.limiter.Wait(ctx); err != nil {
 		return nil, 0, err
 	}
 	_, restored := c.cfg.DB.Read()
 	query := url.Values{"table": c.Tables, "since": {strconv.FormatUint(c.since, 10)}}
-	opts := c.primaryOptions(client.Options{Index: index, Wait: blockingQueryWait, Query: query})
+	opts := c.primaryOptions(client.Options{Index: waitIndex, Wait: blockingQueryWait, Query: query})
 	resp, err := c.api.Get(ctx, sharedPath+c.Name, opts, nil)
 	if err != nil {
 		return nil, 0, client.StripStatus(err)
@@ -118,11 +118,11 @@ func (c *replicationTask) syncOnce(ctx context.Context, index uint64) (map[strin
 	replicated := map[string]store.Index{}
 	var changed []endpoint.SharedRow
 	for _, t := range all.Tables {
-		rows, err := c.diffTable(ctx, &t)
+		rows, err := c.fetchTableDiff(ctx, &t)
 		if err != nil {
 			return nil, 0, err
 		}
-		c.logDeletions(&t, rows)
+		c.warnOnNotableDeletions(&t, rows)
 		changed = append(changed, rows...)
 		replicated[t.Name] = t.Index
 	}
@@ -133,9 +133,9 @@ func (c *replicationTask) syncOnce(ctx context.Context, index uint64) (map[strin
 	return replicated, resp.Index, nil
 }
 
-// logDeletions logs the deletions among a table's changes if they are many, or most of the table. A leader's first
+// warnOnNotableDeletions logs the deletions among a table's changes if they are many, or most of the table. A leader's first
 // comparison logs all deletions: they may be state that this datacenter had before it became a secondary.
-func (c *replicationTask) logDeletions(t *listedTable, changed []endpoint.SharedRow) {
+func (c *replicationTask) warnOnNotableDeletions(t *listedTable, changed []endpoint.SharedRow) {
 	var keys []string
 	for _, r := range changed {
 		if len(r.Body) == 0 {
@@ -160,8 +160,8 @@ func (c *replicationTask) primaryOptions(o client.Options) client.Options {
 	return o
 }
 
-// diffTable returns the rows in which a table of the primary datacenter differs from the replica.
-func (c *replicationTask) diffTable(ctx context.Context, t *listedTable) (changed []endpoint.SharedRow, err error) {
+// fetchTableDiff returns the rows in which a table of the primary datacenter differs from the replica.
+func (c *replicationTask) fetchTableDiff(ctx context.Context, t *listedTable) (changed []endpoint.SharedRow, err error) {
 	tx, _ := c.cfg.DB.Read()
 	local, err := c.Rows(nil, tx, t.Name)
 	if err != nil {
@@ -250,7 +250,7 @@ func (c *replicationTask) writeRows(ctx context.Context, rows []endpoint.SharedR
 
 // PrimaryForwarder returns the function for httpapi.Config.Primary. It is nil in the primary datacenter.
 func (r *Replicator) PrimaryForwarder() func(context.Context, *httpapi.WireRequest) (*httpapi.WireResponse, error) {
-	if !r.isSecondary() {
+	if !r.isSecondaryDatacenter() {
 		return nil
 	}
 	return r.forwardToPrimary
@@ -296,7 +296,7 @@ func (r *Replicator) forwardToPrimary(ctx context.Context, req *httpapi.WireRequ
 		return nil, failure.Wrap(failure.OutcomeUnknown, err)
 	}
 	if response.Status == http.StatusOK && !failpoint.On(failpoint.EarlyReplicaResponse) {
-		r.cfg.Progress.waitForIndexes(ctx, p.Tables)
+		r.cfg.Progress.waitForReplicaCatchUp(ctx, p.Tables)
 	}
 	return response, nil
 }

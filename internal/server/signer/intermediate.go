@@ -28,15 +28,15 @@ func NewIntermediateRequest(trustDomain string, key crypto.Signer) (string, erro
 // signed by its own key, whose type and size must be allowed by ParseRequest; all its other content is ignored. It
 // fails with BadRequest and the reason.
 func ParseIntermediateRequest(text []byte) (crypto.PublicKey, error) {
-	csr, err := parseCSR(text)
+	csr, err := parseAndVerifyCSR(text)
 	if err != nil {
 		return nil, failure.Newf(failure.BadRequest, "certificate signing request: %w", err)
 	}
 	return csr.PublicKey, nil
 }
 
-// parseCSR parses a signing request in PEM format, and checks its key and its signature.
-func parseCSR(text []byte) (*x509.CertificateRequest, error) {
+// parseAndVerifyCSR parses a signing request in PEM format, and checks its key and its signature.
+func parseAndVerifyCSR(text []byte) (*x509.CertificateRequest, error) {
 	if len(text) > maxRequestBytes {
 		return nil, badRequestf("it has %d bytes, the limit is %d", len(text), maxRequestBytes)
 	}
@@ -56,7 +56,7 @@ func parseCSR(text []byte) (*x509.CertificateRequest, error) {
 	if err := csr.CheckSignature(); err != nil {
 		return nil, badRequestf("it is not signed by its own key: %w", err)
 	}
-	return csr, checkPublicKey(csr.PublicKey)
+	return csr, checkKeyTypeAndSize(csr.PublicKey)
 }
 
 // SignIntermediate signs the intermediate certificate with which a datacenter signs its leaves. The result, in PEM

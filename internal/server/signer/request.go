@@ -63,7 +63,7 @@ func badRequestf(format string, args ...any) error {
 }
 
 func parseRequest(text []byte) (*Request, error) {
-	csr, err := parseCSR(text)
+	csr, err := parseAndVerifyCSR(text)
 	if err != nil {
 		return nil, err
 	}
@@ -71,7 +71,7 @@ func parseRequest(text []byte) (*Request, error) {
 	return r, r.parseSANs(csr)
 }
 
-func checkPublicKey(key crypto.PublicKey) error {
+func checkKeyTypeAndSize(key crypto.PublicKey) error {
 	switch k := key.(type) {
 	case *ecdsa.PublicKey:
 		switch k.Curve {
@@ -155,12 +155,12 @@ func forEachSAN(list []byte, yield func(tag int, value []byte) error) error {
 	return nil
 }
 
-func checkNotCA(value []byte) error {
+func checkNotCA(basicConstraints []byte) error {
 	var c struct {
 		IsCA       bool `asn1:"optional"`
 		MaxPathLen int  `asn1:"optional,default:-1"`
 	}
-	rest, err := asn1.Unmarshal(value, &c)
+	rest, err := asn1.Unmarshal(basicConstraints, &c)
 	if err != nil || len(rest) > 0 {
 		return badRequestf("its basic constraints cannot be parsed")
 	}

@@ -206,7 +206,7 @@ func ImportRoot(certText, keyText, domain string, now time.Time) (*ca.Root, erro
 	public, ok := cert.PublicKey.(interface{ Equal(crypto.PublicKey) bool })
 	if ok && !public.Equal(key.Public()) {
 		err = failure.New(failure.Invalid, "it does not match PrivateKey")
-	} else if err = checkRoot(cert, domain); err == nil {
+	} else if err = validateRootCert(cert, domain); err == nil {
 		err = CheckValidity(cert, now)
 	}
 	if err != nil {
@@ -223,7 +223,7 @@ func ParseRoot(certText, domain string) (*ca.Root, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := checkRoot(cert, domain); err != nil {
+	if err := validateRootCert(cert, domain); err != nil {
 		return nil, err
 	}
 	return rootFromCertificate(cert), nil
@@ -240,7 +240,7 @@ func CheckValidity(cert *x509.Certificate, now time.Time) error {
 	return nil
 }
 
-func checkRoot(cert *x509.Certificate, domain string) error {
+func validateRootCert(cert *x509.Certificate, trustDomain string) error {
 	keyType, _ := keyTypeAndBits(cert.PublicKey)
 	certDomain, err := TrustDomainOf(cert)
 	switch {
@@ -256,8 +256,8 @@ func checkRoot(cert *x509.Certificate, domain string) error {
 		return failure.New(failure.Invalid, "it has no subject key identifier")
 	case err != nil:
 		return err
-	case domain != "" && certDomain != "" && certDomain != domain:
-		return failure.Newf(failure.Invalid, "its trust domain is %q, this cluster's is %q", certDomain, domain)
+	case trustDomain != "" && certDomain != "" && certDomain != trustDomain:
+		return failure.Newf(failure.Invalid, "its trust domain is %q, this cluster's is %q", certDomain, trustDomain)
 	}
 	return nil
 }

@@ -52,8 +52,8 @@ func appendNonEmptyField(dst []byte, name, value string) []byte {
 	return jsonutil.AppendString(append(dst, name...), value)
 }
 
-// appendRow appends the JSON of the row.
-func appendRow(dst []byte, topic string, r Row) ([]byte, error) {
+// appendRowJSON appends the JSON of the row.
+func appendRowJSON(dst []byte, topic string, r Row) ([]byte, error) {
 	if a, ok := r.Value.(Appender); ok {
 		return a.AppendJSON(dst), nil
 	}

@@ -113,7 +113,7 @@ func (h *Hub) Run(ctx context.Context, ready func()) error {
 		case <-ctx.Done():
 			return nil
 		case <-h.work:
-			h.processPending()
+			h.processPendingCommits()
 		case now := <-sweep.C:
 			h.removeIdleTopics(now)
 		}
@@ -137,15 +137,15 @@ func (h *Hub) onCommit(c store.Commit) {
 	}
 }
 
-// processPending processes all pending commits.
-func (h *Hub) processPending() {
+// processPendingCommits processes all pending commits.
+func (h *Hub) processPendingCommits() {
 	h.workMu.Lock()
 	defer h.workMu.Unlock()
-	h.processPendingLocked()
+	h.processPendingCommitsLocked()
 }
 
-// processPendingLocked is processPending for callers that hold workMu.
-func (h *Hub) processPendingLocked() {
+// processPendingCommitsLocked is processPendingCommits for callers that hold workMu.
+func (h *Hub) processPendingCommitsLocked() {
 	h.pendingMu.Lock()
 	commits, overflow := h.pending, h.overflow
 	h.pending, h.pendingChanges, h.overflow = nil, 0, false
@@ -189,10 +189,10 @@ func (h *Hub) publishEvents(tx *store.Txn, index store.Index, newEvents map[*top
 	h.tx, h.index = tx, index
 	for _, t := range h.topics {
 		if resetReason != "" {
-			t.clearEvents(index, resetReason)
+			t.clearAndForceResync(index, resetReason)
 		}
 		for _, e := range newEvents[t] {
-			t.appendEvent(e, h.cfg.MaxEvents, h.cfg.MaxBytes)
+			t.appendAndEvict(e, h.cfg.MaxEvents, h.cfg.MaxBytes)
 		}
 		if resetReason != "" || len(newEvents[t]) > 0 {
 			for r := range t.readers {
@@ -251,13 +251,13 @@ func (h *Hub) buildRowEvent(t *topic, key string, tx *store.Txn, index store.Ind
 	case before && is.Same != nil && is.Same == was.Same:
 		return event{}, nil
 	}
-	row, err := appendRow(nil, t.Name, is)
+	row, err := appendRowJSON(nil, t.Name, is)
 	if err != nil {
 		return event{}, err
 	}
 	h.encoded++
 	if before && is.Same == nil {
-		old, err := appendRow(nil, t.Name, was)
+		old, err := appendRowJSON(nil, t.Name, was)
 		if err != nil {
 			return event{}, err
 		}
@@ -269,8 +269,8 @@ func (h *Hub) buildRowEvent(t *topic, key string, tx *store.Txn, index store.Ind
 	return event{index: index, guard: is.Guard, line: f.Append(nil)}, nil
 }
 
-// appendEvent appends e and removes the oldest events above the limits.
-func (t *topic) appendEvent(e event, maxEvents, maxBytes int) {
+// appendAndEvict appends e and removes the oldest events above the limits.
+func (t *topic) appendAndEvict(e event, maxEvents, maxBytes int) {
 	t.events = append(t.events, e)
 	t.bytes += len(e.line)
 	drop := 0
@@ -285,8 +285,8 @@ func (t *topic) appendEvent(e event, maxEvents, maxBytes int) {
 	t.events = t.events[drop:]
 }
 
-// clearEvents clears the log: readers that have not read all of it start again.
-func (t *topic) clearEvents(index store.Index, reason string) {
+// clearAndForceResync clears the log: readers that have not read all of it start again.
+func (t *topic) clearAndForceResync(index store.Index, reason string) {
 	t.reason = reason
 	t.first += uint64(len(t.events)) + 1 // higher than every reader's position
 	t.events, t.bytes, t.floor = nil, 0, index
@@ -342,7 +342,7 @@ func (h *Hub) addReader(r *reader, subs []Subscription) []*topic {
 	}
 	// Previous commits do not affect a new topic. Process them first, so that the topic's log starts at the current
 	// state.
-	h.processPendingLocked()
+	h.processPendingCommitsLocked()
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	out := make([]*topic, 0, len(subs))
@@ -368,14 +368,14 @@ func (h *Hub) removeReader(r *reader, topics []*topic) {
 	}
 }
 
-// formatPosition encodes an index together with this hub's ID and the reader's permissions.
-func (h *Hub) formatPosition(index store.Index, permissions uint64) string {
+// formatResumePosition encodes an index together with this hub's ID and the reader's permissions.
+func (h *Hub) formatResumePosition(index store.Index, permissions uint64) string {
 	return h.epoch + "." + strconv.FormatUint(index, 10) + "." + strconv.FormatUint(permissions, 10)
 }
 
-// parsePosition returns the index of a position, or false if it is from another hub or from a reader with other
+// parseResumePosition returns the index of a position, or false if it is from another hub or from a reader with other
 // permissions.
-func (h *Hub) parsePosition(position string, permissions uint64) (store.Index, bool) {
+func (h *Hub) parseResumePosition(position string, permissions uint64) (store.Index, bool) {
 	epoch, rest, _ := strings.Cut(position, ".")
 	number, perms, _ := strings.Cut(rest, ".")
 	if epoch != h.epoch || perms != strconv.FormatUint(permissions, 10) {

@@ -45,7 +45,7 @@ func (h *Hub) Read(ctx context.Context, position string, subs []Subscription, si
 	r := &reader{h: h, sink: sink, wake: make(chan struct{}, 1)}
 	topics := h.addReader(r, subs)
 	defer h.removeReader(r, topics)
-	from, known := h.parsePosition(position, sink.PermissionsID())
+	from, known := h.parseResumePosition(position, sink.PermissionsID())
 	h.mu.Lock()
 	for i, t := range topics {
 		p := cursor{t: t, reason: ReasonStart, hidden: subs[i].Hidden}
@@ -96,7 +96,7 @@ func (r *reader) notify() {
 
 func (r *reader) run(ctx context.Context) error {
 	for {
-		wrote, err := r.writeAvailable(ctx)
+		wrote, err := r.writePendingEvents(ctx)
 		if err != nil {
 			return err
 		}
@@ -116,8 +116,8 @@ func (r *reader) run(ctx context.Context) error {
 	}
 }
 
-// writeAvailable writes all available events and reports whether there were any.
-func (r *reader) writeAvailable(ctx context.Context) (wrote bool, err error) {
+// writePendingEvents writes all available events and reports whether there were any.
+func (r *reader) writePendingEvents(ctx context.Context) (wrote bool, err error) {
 	h := r.h
 	h.mu.Lock()
 	tx, index := h.tx, h.index
@@ -152,7 +152,7 @@ func (r *reader) writeAvailable(ctx context.Context) (wrote bool, err error) {
 		}
 	}
 	r.sentPosition = true
-	f := Frame{Type: FrameAt, Position: h.formatPosition(index, r.sink.PermissionsID())}
+	f := Frame{Type: FrameAt, Position: h.formatResumePosition(index, r.sink.PermissionsID())}
 	r.buf = f.Append(r.buf)
 	return true, r.flushBuffer()
 }
@@ -168,7 +168,7 @@ func (r *reader) writeAllRows(ctx context.Context, p *cursor, tx *store.Txn, ind
 			return nil
 		}
 		var err error
-		if value, err = appendRow(value[:0], p.t.Name, row); err != nil {
+		if value, err = appendRowJSON(value[:0], p.t.Name, row); err != nil {
 			return err
 		}
 		f := Frame{Type: FramePut, Topic: p.t.Name, Key: row.Key, Index: index, Row: value}

@@ -90,9 +90,9 @@ func (b S3) newClient(ctx context.Context) (*s3.Client, error) {
 	}), nil
 }
 
-// withClient calls do with a new client. The context that do receives is canceled if progress is not called for
+// withClientAndIdleTimeout calls do with a new client. The context that do receives is canceled if progress is not called for
 // idleTimeout.
-func (b S3) withClient(ctx context.Context, do func(ctx context.Context, c *s3.Client, progress func()) error) error {
+func (b S3) withClientAndIdleTimeout(ctx context.Context, do func(ctx context.Context, c *s3.Client, progress func()) error) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	timer := time.AfterFunc(idleTimeout, func() { cancel(fmt.Errorf("%s did not answer for %v", b, idleTimeout)) })
@@ -121,7 +121,7 @@ func (b S3) simplifyError(err error) error {
 // List implements backup.Storage.
 func (b S3) List(ctx context.Context) ([]backup.File, error) {
 	var files []backup.File
-	err := b.withClient(ctx, func(ctx context.Context, c *s3.Client, progress func()) error {
+	err := b.withClientAndIdleTimeout(ctx, func(ctx context.Context, c *s3.Client, progress func()) error {
 		prefix := b.objectKey("")
 		pages := s3.NewListObjectsV2Paginator(c, &s3.ListObjectsV2Input{Bucket: &b.Name, Prefix: &prefix})
 		for pages.HasMorePages() {
@@ -147,7 +147,7 @@ func (b S3) Put(ctx context.Context, path, name string) error {
 		return err
 	}
 	defer f.Close()
-	return b.withClient(ctx, func(ctx context.Context, c *s3.Client, progress func()) error {
+	return b.withClientAndIdleTimeout(ctx, func(ctx context.Context, c *s3.Client, progress func()) error {
 		key := b.objectKey(name)
 		in := &s3.PutObjectInput{Bucket: &b.Name, Key: &key, Body: progressReader{f, progress}, ContentType: aws.String("application/x-gzip")}
 		switch {
@@ -177,7 +177,7 @@ func (w progressReader) Read(b []byte) (int, error) {
 
 // Remove implements backup.Storage.
 func (b S3) Remove(ctx context.Context, name string) error {
-	return b.withClient(ctx, func(ctx context.Context, c *s3.Client, _ func()) error {
+	return b.withClientAndIdleTimeout(ctx, func(ctx context.Context, c *s3.Client, _ func()) error {
 		key := b.objectKey(name)
 		_, err := c.DeleteObject(ctx, &s3.DeleteObjectInput{Bucket: &b.Name, Key: &key})
 		return err

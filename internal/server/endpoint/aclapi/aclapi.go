@@ -65,7 +65,7 @@ func New(d endpoint.Deps, c Config) endpoint.Endpoint {
 		}
 	}
 	e.Routes = append(e.Routes, a.phaseRoutes()...)
-	e.Tasks = []leader.Task{{Name: "acl", Run: a.runLeaderTask}}
+	e.Tasks = []leader.Task{{Name: "acl", Run: a.initACLsAndReapTokens}}
 	if c.Enabled {
 		e.Shared = a.replicationSpec()
 	}
@@ -92,7 +92,7 @@ func (a *aclAPI) routes() (routes []httpapi.Route) {
 		add(method, pattern, httpapi.Leader, a.withACLAccess(authz.Write, handle))
 		routes[len(routes)-1].OwnedByPrimary, routes[len(routes)-1].Permissions = needsPrimary, authz.PermissionsFor(authz.Write, authz.ACL)
 	}
-	policies, roles, methods, primary := policyHandlers{a}, roleHandlers{a}, authMethodHandlers{a}, primaryRouting{a}
+	policies, roles, methods, primary := policyHandlers{a}, roleHandlers{a}, authMethodHandlers{a}, forwardToPrimaryRules{a}
 
 	public(nil, http.MethodPut, "bootstrap", httpapi.Leader, a.handleBootstrap)
 	public(nil, http.MethodGet, "replication", httpapi.Leader, a.handleGetReplicationStatus)
@@ -119,19 +119,19 @@ func (a *aclAPI) routes() (routes []httpapi.Route) {
 	write(primary.whenPathTokenIsGlobal, http.MethodPut, "token/{id}/clone", a.handleCloneToken)
 	write(primary.whenPathTokenIsGlobal, http.MethodDelete, "token/{id}", a.handleDeleteToken)
 
-	public(primary.onlyIfTokensReplicated(primary.whenAuthMethodIsGlobal(methodNameFromBody)), http.MethodPost, "login", httpapi.Leader, a.handleLogin)
+	public(primary.onlyIfTokensReplicated(primary.whenAuthMethodIsGlobal(authMethodNameFromBody)), http.MethodPost, "login", httpapi.Leader, a.handleLogin)
 	public(primary.whenRequestTokenIsGlobal, http.MethodPost, "logout", httpapi.Leader, a.handleLogout)
 
-	byMethodName, byRuleMethod := primary.whenAuthMethodIsGlobal(methodNameFromPath), primary.whenAuthMethodIsGlobal(primary.methodNameFromBindingRule)
+	byMethodName, byRuleMethod := primary.whenAuthMethodIsGlobal(authMethodNameFromPath), primary.whenAuthMethodIsGlobal(primary.methodNameFromBindingRule)
 	read(primary.unlessTokensReplicated, "auth-methods", methods.handleListAuthMethods)
 	read(primary.unlessTokensReplicated, "auth-method/{name}", methods.handleGetAuthMethod)
-	write(primary.onlyIfTokensReplicated(primary.whenAuthMethodIsGlobal(methodNameFromCreateBody)), http.MethodPut, "auth-method", methods.handleCreateAuthMethod)
+	write(primary.onlyIfTokensReplicated(primary.whenAuthMethodIsGlobal(authMethodNameFromCreateBody)), http.MethodPut, "auth-method", methods.handleUpsertAuthMethod)
 	write(byMethodName, http.MethodPut, "auth-method/{name}", methods.handleUpdateAuthMethod)
 	write(byMethodName, http.MethodDelete, "auth-method/{name}", methods.handleDeleteAuthMethod)
 
 	read(primary.unlessTokensReplicated, "binding-rules", methods.handleListBindingRules)
 	read(primary.unlessTokensReplicated, "binding-rule/{id}", methods.handleGetBindingRule)
-	write(primary.whenAuthMethodIsGlobal(methodNameFromBody), http.MethodPut, "binding-rule", methods.handleCreateBindingRule)
+	write(primary.whenAuthMethodIsGlobal(authMethodNameFromBody), http.MethodPut, "binding-rule", methods.handleCreateBindingRule)
 	write(byRuleMethod, http.MethodPut, "binding-rule/{id}", methods.handleUpdateBindingRule)
 	write(byRuleMethod, http.MethodDelete, "binding-rule/{id}", methods.handleDeleteBindingRule)
 
@@ -141,8 +141,8 @@ func (a *aclAPI) routes() (routes []httpapi.Route) {
 	preview := a.withACLAccess(authz.Read, policies.handlePreviewTemplate)
 	routes = append(routes,
 		httpapi.Route{Method: http.MethodPost, Pattern: "/v1/acl/templated-policy/preview/{name}", Where: httpapi.Server, Handle: preview, Permissions: authz.PermissionsFor(authz.Read, authz.ACL)},
-		httpapi.Route{Method: http.MethodPost, Pattern: "/v1/internal/acl/authorize", Where: httpapi.Server, Handle: a.handleAuthorize, Public: true},
-		httpapi.Route{Method: http.MethodGet, Pattern: RulesPath, Where: httpapi.Server, Handle: a.handleGetRules, Internal: true, ClientAgents: true},
+		httpapi.Route{Method: http.MethodPost, Pattern: "/v1/internal/acl/authorize", Where: httpapi.Server, Handle: a.handleCheckPermissions, Public: true},
+		httpapi.Route{Method: http.MethodGet, Pattern: RulesPath, Where: httpapi.Server, Handle: a.handleGetTokenRules, Internal: true, ClientAgents: true},
 	)
 	return routes
 }
@@ -163,9 +163,9 @@ func (a *aclAPI) applyCommand(ctx context.Context, typ uint8, body codec.Message
 	return err
 }
 
-// applyWithCAS proposes a change. With ?cas=, the change applies only if the object has that ModifyIndex; checked must
-// hold the same change.
-func (a *aclAPI) applyWithCAS(ctx context.Context, r *httpapi.Request, typ uint8, body codec.Message, checked acl.CASChange) error {
+// applyWithOptionalCAS proposes a change. With ?cas=, the change applies only if the object has that ModifyIndex;
+// casVariant must hold the same change.
+func (a *aclAPI) applyWithOptionalCAS(ctx context.Context, r *httpapi.Request, typ uint8, body codec.Message, casVariant acl.CASChange) error {
 	index, err := endpoint.CASIndex(r)
 	if err != nil {
 		return err
@@ -173,8 +173,8 @@ func (a *aclAPI) applyWithCAS(ctx context.Context, r *httpapi.Request, typ uint8
 	if index == nil {
 		return a.applyCommand(ctx, typ, body)
 	}
-	checked.Index = *index
-	return a.applyCommand(ctx, acl.TypeCASChange, &checked)
+	casVariant.Index = *index
+	return a.applyCommand(ctx, acl.TypeCASChange, &casVariant)
 }
 
 // readRow runs a query for one object.
@@ -186,9 +186,9 @@ func readRow[Row any](ctx context.Context, a *aclAPI, o query.Options, get func(
 	return row, meta, err
 }
 
-// bindKey binds the ID or name argument of a lookup function.
-func bindKey[Row any](get func(store.WatchSet, *store.Txn, string) (*Row, query.Result, error), key string) func(store.WatchSet, *store.Txn) (*Row, query.Result, error) {
-	return func(ws store.WatchSet, tx *store.Txn) (*Row, query.Result, error) { return get(ws, tx, key) }
+// bindLookupArg binds the ID or name argument of a lookup function.
+func bindLookupArg[Row any](get func(store.WatchSet, *store.Txn, string) (*Row, query.Result, error), idOrName string) func(store.WatchSet, *store.Txn) (*Row, query.Result, error) {
+	return func(ws store.WatchSet, tx *store.Txn) (*Row, query.Result, error) { return get(ws, tx, idOrName) }
 }
 
 // readRows runs a query for a list of objects.
@@ -205,8 +205,8 @@ func notExistError(kind failure.Kind, what string) error {
 	return failure.Newf(kind, "%s does not exist: %s", what, failure.TextACLNotFound)
 }
 
-// checkIDLength returns an error if id does not have the length of a UUID.
-func checkIDLength(what, id string) error {
+// checkUUIDLength returns an error if id does not have the length of a UUID.
+func checkUUIDLength(what, id string) error {
 	if len(id) != 36 {
 		return failure.Newf(failure.Invalid, "failed acl %s lookup: index error: UUID must be 36 characters", what)
 	}

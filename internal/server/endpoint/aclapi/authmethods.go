@@ -54,7 +54,7 @@ func (a authMethodHandlers) handleListAuthMethods(ctx context.Context, r *httpap
 }
 
 func (a authMethodHandlers) handleGetAuthMethod(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
-	return a.authMethodResponse(readRow(ctx, a.aclAPI, r.Options, bindKey(acl.AuthMethodByName, r.PathValue("name"))))
+	return a.authMethodResponse(readRow(ctx, a.aclAPI, r.Options, bindLookupArg(acl.AuthMethodByName, r.PathValue("name"))))
 }
 
 func (a authMethodHandlers) authMethodResponse(m *acl.AuthMethod, meta query.Meta, err error) (*httpapi.Response, error) {
@@ -74,8 +74,8 @@ type authMethodBody struct {
 	Config                                              json.RawMessage
 }
 
-// handleCreateAuthMethod also replaces a method with the same name.
-func (a authMethodHandlers) handleCreateAuthMethod(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+// handleUpsertAuthMethod also replaces a method with the same name.
+func (a authMethodHandlers) handleUpsertAuthMethod(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
 	var b authMethodBody
 	if err := r.DecodeBody(&b, true); err != nil {
 		return nil, err
@@ -92,7 +92,7 @@ func (a authMethodHandlers) handleUpdateAuthMethod(ctx context.Context, r *httpa
 	if b.Name != "" && b.Name != name {
 		return nil, failure.New(failure.BadRequest, "AuthMethod Name in URL and payload do not match")
 	}
-	old, _, err := readRow(ctx, a.aclAPI, query.Options{}, bindKey(acl.AuthMethodByName, name))
+	old, _, err := readRow(ctx, a.aclAPI, query.Options{}, bindLookupArg(acl.AuthMethodByName, name))
 	switch {
 	case err != nil:
 		return nil, err
@@ -106,7 +106,7 @@ func (a authMethodHandlers) handleUpdateAuthMethod(ctx context.Context, r *httpa
 }
 
 func (a authMethodHandlers) writeAuthMethod(ctx context.Context, r *httpapi.Request, b *authMethodBody) (*httpapi.Response, error) {
-	if err := a.requireLocalTokens(); err != nil {
+	if err := a.checkLocalTokensEnabled(); err != nil {
 		return nil, err
 	}
 	if a.IsSecondary() && b.TokenLocality == "global" {
@@ -127,14 +127,14 @@ func (a authMethodHandlers) writeAuthMethod(ctx context.Context, r *httpapi.Requ
 		MaxTokenTTL: time.Duration(b.MaxTokenTTL), Config: config,
 	}
 	change := &acl.AuthMethodChange{Op: acl.Update, Method: m}
-	if err := a.applyWithCAS(ctx, r, acl.TypeAuthMethod, change, acl.CASChange{Method: change}); err != nil {
+	if err := a.applyWithOptionalCAS(ctx, r, acl.TypeAuthMethod, change, acl.CASChange{Method: change}); err != nil {
 		return nil, err
 	}
-	return stripQueryMeta(a.authMethodResponse(readRow(ctx, a.aclAPI, query.Options{}, bindKey(acl.AuthMethodByName, b.Name))))
+	return stripQueryMeta(a.authMethodResponse(readRow(ctx, a.aclAPI, query.Options{}, bindLookupArg(acl.AuthMethodByName, b.Name))))
 }
 
 func (a authMethodHandlers) handleDeleteAuthMethod(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
-	m, _, err := readRow(ctx, a.aclAPI, query.Options{}, bindKey(acl.AuthMethodByName, r.PathValue("name")))
+	m, _, err := readRow(ctx, a.aclAPI, query.Options{}, bindLookupArg(acl.AuthMethodByName, r.PathValue("name")))
 	if m == nil && err == nil {
 		err = failure.New(failure.NotFound, "Cannot find auth method to delete")
 	}
@@ -142,7 +142,7 @@ func (a authMethodHandlers) handleDeleteAuthMethod(ctx context.Context, r *httpa
 		return nil, err
 	}
 	change := &acl.AuthMethodChange{Op: acl.Delete, Method: acl.AuthMethod{Name: m.Name}}
-	return successResponse, a.applyWithCAS(ctx, r, acl.TypeAuthMethod, change, acl.CASChange{Method: change})
+	return successResponse, a.applyWithOptionalCAS(ctx, r, acl.TypeAuthMethod, change, acl.CASChange{Method: change})
 }
 
 func (a authMethodHandlers) handleListBindingRules(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
@@ -160,10 +160,10 @@ func (a authMethodHandlers) handleListBindingRules(ctx context.Context, r *httpa
 }
 
 func (a authMethodHandlers) handleGetBindingRule(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
-	if err := checkIDLength("binding rule", r.PathValue("id")); err != nil {
+	if err := checkUUIDLength("binding rule", r.PathValue("id")); err != nil {
 		return nil, err
 	}
-	return a.bindingRuleResponse(readRow(ctx, a.aclAPI, r.Options, bindKey(acl.BindingRuleByID, r.PathValue("id"))))
+	return a.bindingRuleResponse(readRow(ctx, a.aclAPI, r.Options, bindLookupArg(acl.BindingRuleByID, r.PathValue("id"))))
 }
 
 func (a authMethodHandlers) bindingRuleResponse(row *acl.BindingRule, meta query.Meta, err error) (*httpapi.Response, error) {
@@ -202,7 +202,7 @@ func (a authMethodHandlers) handleUpdateBindingRule(ctx context.Context, r *http
 }
 
 func (a authMethodHandlers) writeBindingRule(ctx context.Context, op acl.Op, b acl.BindingRule) (*httpapi.Response, error) {
-	m, _, err := readRow(ctx, a.aclAPI, query.Options{}, bindKey(acl.AuthMethodByName, b.AuthMethod))
+	m, _, err := readRow(ctx, a.aclAPI, query.Options{}, bindLookupArg(acl.AuthMethodByName, b.AuthMethod))
 	switch {
 	case err != nil:
 		return nil, err
@@ -215,12 +215,12 @@ func (a authMethodHandlers) writeBindingRule(ctx context.Context, op acl.Op, b a
 	if err := a.applyCommand(ctx, acl.TypeBindingRule, &acl.BindingRuleChange{Op: op, Rule: b}); err != nil {
 		return nil, err
 	}
-	return stripQueryMeta(a.bindingRuleResponse(readRow(ctx, a.aclAPI, query.Options{}, bindKey(acl.BindingRuleByID, b.ID))))
+	return stripQueryMeta(a.bindingRuleResponse(readRow(ctx, a.aclAPI, query.Options{}, bindLookupArg(acl.BindingRuleByID, b.ID))))
 }
 
 func (a authMethodHandlers) handleDeleteBindingRule(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
 	id := r.PathValue("id")
-	row, _, err := readRow(ctx, a.aclAPI, query.Options{}, bindKey(acl.BindingRuleByID, id))
+	row, _, err := readRow(ctx, a.aclAPI, query.Options{}, bindLookupArg(acl.BindingRuleByID, id))
 	if row == nil && err == nil {
 		err = failure.New(failure.NotFound, "Cannot find binding rule to delete")
 	}

@@ -29,9 +29,9 @@ type authzCheck struct {
 	Rule   string `json:",omitempty"`
 }
 
-// handleAuthorize evaluates each check for the request's token, or for the token that the check names. With ?explain it
+// handleCheckPermissions evaluates each check for the request's token, or for the token that the check names. With ?explain it
 // also reports the deciding rule.
-func (a *aclAPI) handleAuthorize(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+func (a *aclAPI) handleCheckPermissions(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
 	checks := []authzCheck{}
 	if err := r.DecodeBody(&checks, true); err != nil {
 		return nil, err
@@ -52,7 +52,7 @@ func (a *aclAPI) handleAuthorize(ctx context.Context, r *httpapi.Request) (*http
 			return nil, failure.Newf(failure.BadRequest, "Invalid access level for %s resource: %s", q.Resource, q.Access)
 		}
 		if q.AccessorID != "" {
-			if auth, err = a.resolveAccessor(ctx, r.Options, q.AccessorID); err != nil {
+			if auth, err = a.authorizerForAccessorID(ctx, r.Options, q.AccessorID); err != nil {
 				return nil, err
 			}
 		}
@@ -70,8 +70,8 @@ func (a *aclAPI) handleAuthorize(ctx context.Context, r *httpapi.Request) (*http
 	return &httpapi.Response{Body: checks}, nil
 }
 
-// resolveAccessor returns the permissions of the token with the given accessor ID. The request's token needs acl:read.
-func (a *aclAPI) resolveAccessor(ctx context.Context, o query.Options, accessorID string) (authz.Authorizer, error) {
+// authorizerForAccessorID returns the permissions of the token with the given accessor ID. The request's token needs acl:read.
+func (a *aclAPI) authorizerForAccessorID(ctx context.Context, o query.Options, accessorID string) (authz.Authorizer, error) {
 	if err := authz.Require(ctx, a.Authz, o.Token, authz.ACL, "", authz.Read); err != nil {
 		return nil, err
 	}
@@ -109,8 +109,8 @@ type Rules struct {
 // PolicyText is a policy with its rules as text.
 type PolicyText struct{ Name, Rules string }
 
-// handleGetRules returns the rules of the request's token.
-func (a *aclAPI) handleGetRules(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+// handleGetTokenRules returns the rules of the request's token.
+func (a *aclAPI) handleGetTokenRules(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
 	found, err := a.RulesFor(ctx, r.Options.Token, r.Query.Get(RulesDatacenterParam))
 	return &httpapi.Response{Body: found}, err
 }

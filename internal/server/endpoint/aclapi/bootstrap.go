@@ -47,7 +47,7 @@ func (a *aclAPI) handleBootstrap(ctx context.Context, r *httpapi.Request) (*http
 	if err := uuid.Validate(b.BootstrapSecret); err != nil {
 		return nil, failure.Newf(failure.Invalid, "BootstrapSecret: %w", err)
 	}
-	reset, err := a.readResetIndex()
+	reset, err := a.readBootstrapResetIndex()
 	if err != nil {
 		return nil, err
 	}
@@ -63,7 +63,7 @@ func (a *aclAPI) handleBootstrap(ctx context.Context, r *httpapi.Request) (*http
 			a.Logger.Warn("could not remove the file that permits another bootstrap; remove it", "error", err)
 		}
 	}
-	resp, err := a.writtenTokenResponse(ctx, t.AccessorID)
+	resp, err := a.readBackTokenResponse(ctx, t.AccessorID)
 	if err != nil {
 		return nil, err
 	}
@@ -87,8 +87,8 @@ func (a *aclAPI) alreadyBootstrappedError() error {
 
 func (a *aclAPI) resetFilePath() string { return filepath.Join(a.DataDir, ResetFile) }
 
-// readResetIndex returns the index in ResetFile, or 0 if there is no such file.
-func (a *aclAPI) readResetIndex() (uint64, error) {
+// readBootstrapResetIndex returns the index in ResetFile, or 0 if there is no such file.
+func (a *aclAPI) readBootstrapResetIndex() (uint64, error) {
 	if a.DataDir == "" {
 		return 0, nil
 	}
@@ -113,9 +113,9 @@ const (
 	expiryInterval = time.Minute
 )
 
-// runLeaderTask creates the built-in objects if ACLs are enabled (otherwise the first phase change does), and then
+// initACLsAndReapTokens creates the built-in objects if ACLs are enabled (otherwise the first phase change does), and then
 // periodically deletes expired tokens.
-func (a *aclAPI) runLeaderTask(ctx context.Context) error {
+func (a *aclAPI) initACLsAndReapTokens(ctx context.Context) error {
 	start := acl.Start{Time: time.Now().UnixNano()}
 	if a.InitialManagement != "" && !a.IsSecondary() {
 		start.Management = newManagementToken(a.InitialManagement, "Initial Management Token")

@@ -28,10 +28,10 @@ func (a *aclAPI) handleLogin(ctx context.Context, r *httpapi.Request) (*httpapi.
 	if err := r.DecodeBody(&b, true); err != nil {
 		return nil, err
 	}
-	if err := a.requireLocalTokens(); err != nil {
+	if err := a.checkLocalTokensEnabled(); err != nil {
 		return nil, err
 	}
-	m, _, err := readRow(ctx, a, query.Options{}, bindKey(acl.AuthMethodByName, b.AuthMethod))
+	m, _, err := readRow(ctx, a, query.Options{}, bindLookupArg(acl.AuthMethodByName, b.AuthMethod))
 	if err != nil {
 		return nil, err
 	}
@@ -63,7 +63,7 @@ func (a *aclAPI) handleLogin(ctx context.Context, r *httpapi.Request) (*httpapi.
 	if err := a.applyCommand(ctx, acl.TypeToken, &acl.TokenChange{Op: acl.Create, Token: t}); err != nil {
 		return nil, err
 	}
-	return a.writtenTokenResponse(ctx, t.AccessorID)
+	return a.readBackTokenResponse(ctx, t.AccessorID)
 }
 
 // evaluateBindingRules returns what the binding rules of m grant to id, omitting roles and policies that do not exist.

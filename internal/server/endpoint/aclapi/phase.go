@@ -27,12 +27,12 @@ type phaseJSON struct {
 func (a *aclAPI) phaseRoutes() []httpapi.Route {
 	const pattern = "/v1/ctl/acl/phase"
 	return []httpapi.Route{
-		{Method: http.MethodGet, Pattern: pattern, Where: httpapi.Server, Handle: a.handleGetPhase, Public: true},
-		{Method: http.MethodPut, Pattern: pattern, Where: httpapi.Leader, Handle: a.withACLAccess(authz.Write, a.handleSetPhase)},
+		{Method: http.MethodGet, Pattern: pattern, Where: httpapi.Server, Handle: a.handleGetRolloutPhase, Public: true},
+		{Method: http.MethodPut, Pattern: pattern, Where: httpapi.Leader, Handle: a.withACLAccess(authz.Write, a.handleSetRolloutPhase)},
 	}
 }
 
-func (a *aclAPI) handleGetPhase(context.Context, *httpapi.Request) (*httpapi.Response, error) {
+func (a *aclAPI) handleGetRolloutPhase(context.Context, *httpapi.Request) (*httpapi.Response, error) {
 	tx, _ := a.DB.Read()
 	p, _, err := acl.CurrentPhase(nil, tx)
 	if a.Enabled {
@@ -41,7 +41,7 @@ func (a *aclAPI) handleGetPhase(context.Context, *httpapi.Request) (*httpapi.Res
 	return &httpapi.Response{Body: phaseJSON{p, a.Enabled}}, err
 }
 
-func (a *aclAPI) handleSetPhase(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+func (a *aclAPI) handleSetRolloutPhase(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
 	if a.Enabled {
 		return nil, failure.New(failure.Invalid, "access control is enabled by acl.enabled in the configuration of the servers, and has no phases")
 	}

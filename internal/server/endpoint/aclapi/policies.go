@@ -49,14 +49,14 @@ func (a policyHandlers) handleListPolicies(ctx context.Context, r *httpapi.Reque
 
 func (a policyHandlers) handleGetPolicyByID(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
 	id := r.PathValue("id")
-	if err := checkIDLength("policy", id); err != nil {
+	if err := checkUUIDLength("policy", id); err != nil {
 		return nil, err
 	}
-	return a.policyResponse(readRow(ctx, a.aclAPI, r.Options, bindKey(acl.PolicyByID, id)))
+	return a.policyResponse(readRow(ctx, a.aclAPI, r.Options, bindLookupArg(acl.PolicyByID, id)))
 }
 
 func (a policyHandlers) handleGetPolicyByName(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
-	return a.policyResponse(readRow(ctx, a.aclAPI, r.Options, bindKey(acl.PolicyByName, r.PathValue("name"))))
+	return a.policyResponse(readRow(ctx, a.aclAPI, r.Options, bindLookupArg(acl.PolicyByName, r.PathValue("name"))))
 }
 
 func (a policyHandlers) policyResponse(p *acl.Policy, meta query.Meta, err error) (*httpapi.Response, error) {
@@ -106,10 +106,10 @@ func (a policyHandlers) writePolicy(ctx context.Context, r *httpapi.Request, op 
 	}
 	p := acl.Policy{ID: b.ID, Name: b.Name, Description: b.Description, Rules: b.Rules, Datacenters: b.Datacenters}
 	change := &acl.PolicyChange{Op: op, Policy: p}
-	if err := a.applyWithCAS(ctx, r, acl.TypePolicy, change, acl.CASChange{Policy: change}); err != nil {
+	if err := a.applyWithOptionalCAS(ctx, r, acl.TypePolicy, change, acl.CASChange{Policy: change}); err != nil {
 		return nil, err
 	}
-	return stripQueryMeta(a.policyResponse(readRow(ctx, a.aclAPI, query.Options{}, bindKey(acl.PolicyByID, b.ID))))
+	return stripQueryMeta(a.policyResponse(readRow(ctx, a.aclAPI, query.Options{}, bindLookupArg(acl.PolicyByID, b.ID))))
 }
 
 // stripQueryMeta removes the index headers, which write responses do not have.
@@ -122,7 +122,7 @@ func stripQueryMeta(resp *httpapi.Response, err error) (*httpapi.Response, error
 
 func (a policyHandlers) handleDeletePolicy(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
 	id := r.PathValue("id")
-	p, _, err := readRow(ctx, a.aclAPI, query.Options{}, bindKey(acl.PolicyByID, id))
+	p, _, err := readRow(ctx, a.aclAPI, query.Options{}, bindLookupArg(acl.PolicyByID, id))
 	if p == nil && err == nil {
 		err = failure.New(failure.NotFound, "Cannot find policy to delete")
 	}
@@ -130,7 +130,7 @@ func (a policyHandlers) handleDeletePolicy(ctx context.Context, r *httpapi.Reque
 		return nil, err
 	}
 	change := &acl.PolicyChange{Op: acl.Delete, Policy: acl.Policy{ID: id}}
-	return successResponse, a.applyWithCAS(ctx, r, acl.TypePolicy, change, acl.CASChange{Policy: change})
+	return successResponse, a.applyWithOptionalCAS(ctx, r, acl.TypePolicy, change, acl.CASChange{Policy: change})
 }
 
 func (a policyHandlers) handleListTemplates(context.Context, *httpapi.Request) (*httpapi.Response, error) {

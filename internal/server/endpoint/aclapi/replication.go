@@ -79,7 +79,7 @@ func (a *aclAPI) applyReplicatedRows(ctx context.Context, rows []endpoint.Shared
 				existing[r.Table][o.Key] = o.Body
 			}
 		}
-		added, err := addReplicatedRow(tx, change, r, existing[r.Table][r.Key])
+		added, err := batchRowIfChanged(tx, change, r, existing[r.Table][r.Key])
 		if err != nil {
 			return err
 		}
@@ -95,27 +95,27 @@ func (a *aclAPI) applyReplicatedRows(ctx context.Context, rows []endpoint.Shared
 	return err
 }
 
-// addReplicatedRow adds r to change, unless the replica already has it. A newer version in the primary datacenter may
+// batchRowIfChanged adds r to batch, unless the replica already has it. A newer version in the primary datacenter may
 // have more fields, so the encoded row can differ even though this version cannot store the difference.
-func addReplicatedRow(tx *store.Txn, change *acl.ReplicationBatch, r endpoint.SharedRow, existing []byte) (added bool, err error) {
+func batchRowIfChanged(tx *store.Txn, batch *acl.ReplicationBatch, r endpoint.SharedRow, existing []byte) (added bool, err error) {
 	switch r.Table {
 	case acl.TablePolicies:
-		return appendRowIfChanged(&change.Policies, r.Body, existing, nil)
+		return appendRowIfChanged(&batch.Policies, r.Body, existing, nil)
 	case acl.TableRoles:
-		return appendRowIfChanged(&change.Roles, r.Body, existing, nil)
+		return appendRowIfChanged(&batch.Roles, r.Body, existing, nil)
 	case acl.TableAuthMethods:
 		// A local auth method keeps its name. The primary's method is replicated once the local one is deleted.
 		if local, _, err := acl.AuthMethodByName(nil, tx, r.Key); err != nil || local != nil && !local.IsGlobal() {
 			return false, err
 		}
-		return appendRowIfChanged(&change.Methods, r.Body, existing, nil)
+		return appendRowIfChanged(&batch.Methods, r.Body, existing, nil)
 	case acl.TableTokens:
 		// Clocks differ between datacenters. A token that has expired here would be deleted and replicated over and
 		// over.
-		return appendRowIfChanged(&change.Tokens, r.Body, existing, func(t *acl.Token) bool { return t.Expired(time.Now()) })
+		return appendRowIfChanged(&batch.Tokens, r.Body, existing, func(t *acl.Token) bool { return t.Expired(time.Now()) })
 	case acl.TableBootstrap:
-		change.Bootstrapped = existing == nil
-		return change.Bootstrapped, nil
+		batch.Bootstrapped = existing == nil
+		return batch.Bootstrapped, nil
 	default:
 		return false, nil
 	}
@@ -140,20 +140,20 @@ func appendRowIfChanged[Row any, Encoded interface {
 	return true, nil
 }
 
-// primaryRouting decides whether a request is forwarded to the primary datacenter or handled locally. With ACLs
+// forwardToPrimaryRules decides whether a request is forwarded to the primary datacenter or handled locally. With ACLs
 // disabled nothing is forwarded.
-type primaryRouting struct{ *aclAPI }
+type forwardToPrimaryRules struct{ *aclAPI }
 
 // needsPrimaryFunc reports whether an httpapi.Route forwards a request to the primary datacenter.
 type needsPrimaryFunc func(context.Context, *httpapi.Request) (bool, error)
 
-func (a primaryRouting) whenACLsEnabled(context.Context, *httpapi.Request) (bool, error) {
+func (a forwardToPrimaryRules) whenACLsEnabled(context.Context, *httpapi.Request) (bool, error) {
 	return a.Enabled, nil
 }
 
 // unlessTokensReplicated forwards reads of data that this datacenter may not replicate. The request's token must be
 // valid here, which rules out the primary's local tokens.
-func (a primaryRouting) unlessTokensReplicated(ctx context.Context, r *httpapi.Request) (bool, error) {
+func (a forwardToPrimaryRules) unlessTokensReplicated(ctx context.Context, r *httpapi.Request) (bool, error) {
 	if !a.Enabled || a.ReplicateTokens {
 		return false, nil
 	}
@@ -162,31 +162,31 @@ func (a primaryRouting) unlessTokensReplicated(ctx context.Context, r *httpapi.R
 }
 
 // whenNewTokenIsGlobal routes requests that create a token.
-func (a primaryRouting) whenNewTokenIsGlobal(_ context.Context, r *httpapi.Request) (bool, error) {
+func (a forwardToPrimaryRules) whenNewTokenIsGlobal(_ context.Context, r *httpapi.Request) (bool, error) {
 	var b tokenBody
 	return a.Enabled && (r.DecodeBody(&b, true) != nil || !b.Local), nil
 }
 
 // whenPathTokenIsGlobal routes requests that change the token whose ID is in the path.
-func (a primaryRouting) whenPathTokenIsGlobal(ctx context.Context, r *httpapi.Request) (bool, error) {
+func (a forwardToPrimaryRules) whenPathTokenIsGlobal(ctx context.Context, r *httpapi.Request) (bool, error) {
 	return a.tokenNeedsPrimary(ctx, acl.TokenByAccessor, r.PathValue("id"))
 }
 
 // whenRequestTokenIsGlobal routes requests that change their own token.
-func (a primaryRouting) whenRequestTokenIsGlobal(ctx context.Context, r *httpapi.Request) (bool, error) {
+func (a forwardToPrimaryRules) whenRequestTokenIsGlobal(ctx context.Context, r *httpapi.Request) (bool, error) {
 	return a.tokenNeedsPrimary(ctx, acl.TokenBySecret, r.Options.Token)
 }
 
-func (a primaryRouting) tokenNeedsPrimary(ctx context.Context, get func(store.WatchSet, *store.Txn, string) (*acl.Token, query.Result, error), key string) (bool, error) {
+func (a forwardToPrimaryRules) tokenNeedsPrimary(ctx context.Context, get func(store.WatchSet, *store.Txn, string) (*acl.Token, query.Result, error), accessorOrSecret string) (bool, error) {
 	if !a.Enabled || !a.ReplicateTokens {
 		return a.Enabled, nil
 	}
-	t, err := a.findUnexpiredToken(ctx, get, key)
+	t, err := a.findUnexpiredToken(ctx, get, accessorOrSecret)
 	return t == nil || !t.Local, err
 }
 
 // whenAuthMethodIsGlobal routes requests for the auth method that name returns.
-func (a primaryRouting) whenAuthMethodIsGlobal(name func(context.Context, *httpapi.Request) (string, error)) needsPrimaryFunc {
+func (a forwardToPrimaryRules) whenAuthMethodIsGlobal(name func(context.Context, *httpapi.Request) (string, error)) needsPrimaryFunc {
 	return func(ctx context.Context, r *httpapi.Request) (bool, error) {
 		if !a.Enabled || !a.ReplicateTokens {
 			return a.Enabled, nil
@@ -195,13 +195,13 @@ func (a primaryRouting) whenAuthMethodIsGlobal(name func(context.Context, *httpa
 		if err != nil || key == "" {
 			return false, err
 		}
-		m, _, err := readRow(ctx, a.aclAPI, query.Options{}, bindKey(acl.AuthMethodByName, key))
+		m, _, err := readRow(ctx, a.aclAPI, query.Options{}, bindLookupArg(acl.AuthMethodByName, key))
 		return m != nil && m.IsGlobal(), err
 	}
 }
 
 // onlyIfTokensReplicated wraps needsPrimary for requests that this datacenter rejects unless it replicates tokens.
-func (a primaryRouting) onlyIfTokensReplicated(needsPrimary needsPrimaryFunc) needsPrimaryFunc {
+func (a forwardToPrimaryRules) onlyIfTokensReplicated(needsPrimary needsPrimaryFunc) needsPrimaryFunc {
 	return func(ctx context.Context, r *httpapi.Request) (bool, error) {
 		if !a.ReplicateTokens {
 			return false, nil
@@ -210,27 +210,27 @@ func (a primaryRouting) onlyIfTokensReplicated(needsPrimary needsPrimaryFunc) ne
 	}
 }
 
-func methodNameFromPath(_ context.Context, r *httpapi.Request) (string, error) {
+func authMethodNameFromPath(_ context.Context, r *httpapi.Request) (string, error) {
 	return r.PathValue("name"), nil
 }
 
-// methodNameFromBody returns the auth method that a login or a new binding rule names. The handler reports invalid
+// authMethodNameFromBody returns the auth method that a login or a new binding rule names. The handler reports invalid
 // bodies.
-func methodNameFromBody(_ context.Context, r *httpapi.Request) (string, error) {
+func authMethodNameFromBody(_ context.Context, r *httpapi.Request) (string, error) {
 	var b struct{ AuthMethod string }
 	_ = r.DecodeBody(&b, true)
 	return b.AuthMethod, nil
 }
 
-// methodNameFromCreateBody returns the name of the auth method to create, which may already exist.
-func methodNameFromCreateBody(_ context.Context, r *httpapi.Request) (string, error) {
+// authMethodNameFromCreateBody returns the name of the auth method to create, which may already exist.
+func authMethodNameFromCreateBody(_ context.Context, r *httpapi.Request) (string, error) {
 	var b struct{ Name string }
 	_ = r.DecodeBody(&b, true)
 	return b.Name, nil
 }
 
-func (a primaryRouting) methodNameFromBindingRule(ctx context.Context, r *httpapi.Request) (string, error) {
-	rule, _, err := readRow(ctx, a.aclAPI, query.Options{}, bindKey(acl.BindingRuleByID, r.PathValue("id")))
+func (a forwardToPrimaryRules) methodNameFromBindingRule(ctx context.Context, r *httpapi.Request) (string, error) {
+	rule, _, err := readRow(ctx, a.aclAPI, query.Options{}, bindLookupArg(acl.BindingRuleByID, r.PathValue("id")))
 	if rule == nil {
 		return "", err
 	}
@@ -240,8 +240,8 @@ func (a primaryRouting) methodNameFromBindingRule(ctx context.Context, r *httpap
 // errLocalTokensDisabled rejects requests that need local tokens.
 var errLocalTokensDisabled = failure.New(failure.Invalid, "Local tokens are disabled: they need acl.enable_token_replication on the servers of this datacenter")
 
-// requireLocalTokens returns an error if this datacenter cannot have local tokens.
-func (a *aclAPI) requireLocalTokens() error {
+// checkLocalTokensEnabled returns an error if this datacenter cannot have local tokens.
+func (a *aclAPI) checkLocalTokensEnabled() error {
 	if a.IsSecondary() && !a.ReplicateTokens {
 		return errLocalTokensDisabled
 	}

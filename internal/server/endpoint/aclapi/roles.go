@@ -25,12 +25,12 @@ type roleJSON struct {
 }
 
 func newRoleJSON(tx *store.Txn, r *acl.Role) (roleJSON, error) {
-	g, err := resolveLinkNames(tx, r.Grants)
+	g, err := refreshAndPruneLinks(tx, r.Grants)
 	return roleJSON{r.ID, r.Name, r.Description, g, r.Hash(), r.CreateIndex, r.ModifyIndex}, err
 }
 
-// resolveLinkNames returns the grants with the current names of policies and roles, and without links to deleted ones.
-func resolveLinkNames(tx *store.Txn, g acl.Grants) (acl.Grants, error) {
+// refreshAndPruneLinks returns the grants with the current names of policies and roles, and without links to deleted ones.
+func refreshAndPruneLinks(tx *store.Txn, g acl.Grants) (acl.Grants, error) {
 	policies, roles := g.Policies, g.Roles
 	g.Policies, g.Roles = nil, nil
 	for _, l := range policies {
@@ -86,7 +86,7 @@ func containsLink(links []acl.Link, id string) bool {
 }
 
 func (a roleHandlers) handleGetRoleByID(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
-	if err := checkIDLength("role", r.PathValue("id")); err != nil {
+	if err := checkUUIDLength("role", r.PathValue("id")); err != nil {
 		return nil, err
 	}
 	return a.readRoleResponse(ctx, r.Options, acl.RoleByID, r.PathValue("id"))
@@ -96,10 +96,10 @@ func (a roleHandlers) handleGetRoleByName(ctx context.Context, r *httpapi.Reques
 	return a.readRoleResponse(ctx, r.Options, acl.RoleByName, r.PathValue("name"))
 }
 
-func (a roleHandlers) readRoleResponse(ctx context.Context, o query.Options, get func(store.WatchSet, *store.Txn, string) (*acl.Role, query.Result, error), key string) (*httpapi.Response, error) {
+func (a roleHandlers) readRoleResponse(ctx context.Context, o query.Options, get func(store.WatchSet, *store.Txn, string) (*acl.Role, query.Result, error), idOrName string) (*httpapi.Response, error) {
 	var out *roleJSON
 	meta, err := a.Reader.Read(ctx, o, func(ws store.WatchSet, tx *store.Txn) (query.Result, error) {
-		row, res, err := get(ws, tx, key)
+		row, res, err := get(ws, tx, idOrName)
 		out = nil
 		if row != nil && err == nil {
 			var found roleJSON
@@ -152,7 +152,7 @@ func (a roleHandlers) writeRole(ctx context.Context, r *httpapi.Request, op acl.
 	b.Roles = nil // a role has no roles
 	role := acl.Role{ID: b.ID, Name: b.Name, Description: b.Description, Grants: b.Grants}
 	change := &acl.RoleChange{Op: op, Role: role}
-	if err := a.applyWithCAS(ctx, r, acl.TypeRole, change, acl.CASChange{Role: change}); err != nil {
+	if err := a.applyWithOptionalCAS(ctx, r, acl.TypeRole, change, acl.CASChange{Role: change}); err != nil {
 		return nil, err
 	}
 	return stripQueryMeta(a.readRoleResponse(ctx, query.Options{}, acl.RoleByID, b.ID))
@@ -160,7 +160,7 @@ func (a roleHandlers) writeRole(ctx context.Context, r *httpapi.Request, op acl.
 
 func (a roleHandlers) handleDeleteRole(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
 	id := r.PathValue("id")
-	row, _, err := readRow(ctx, a.aclAPI, query.Options{}, bindKey(acl.RoleByID, id))
+	row, _, err := readRow(ctx, a.aclAPI, query.Options{}, bindLookupArg(acl.RoleByID, id))
 	if row == nil && err == nil {
 		err = failure.New(failure.NotFound, "Cannot find role to delete")
 	}
@@ -168,7 +168,7 @@ func (a roleHandlers) handleDeleteRole(ctx context.Context, r *httpapi.Request) 
 		return nil, err
 	}
 	change := &acl.RoleChange{Op: acl.Delete, Role: acl.Role{ID: id}}
-	return successResponse, a.applyWithCAS(ctx, r, acl.TypeRole, change, acl.CASChange{Role: change})
+	return successResponse, a.applyWithOptionalCAS(ctx, r, acl.TypeRole, change, acl.CASChange{Role: change})
 }
 
 // unixNanoToTime converts a stored time. It returns nil for 0.

@@ -36,7 +36,7 @@ type tokenJSON struct {
 }
 
 func newTokenJSON(tx *store.Txn, t *acl.Token) (tokenJSON, error) {
-	g, err := resolveLinkNames(tx, t.Grants)
+	g, err := refreshAndPruneLinks(tx, t.Grants)
 	return tokenJSON{
 		t.AccessorID, t.SecretID, t.Description, g, t.Local, t.AuthMethod, unixNanoToTime(t.Expires), time.Unix(0, t.Created).UTC(),
 		t.Hash(), t.CreateIndex, t.ModifyIndex,
@@ -81,8 +81,8 @@ func (a *aclAPI) handleListTokens(ctx context.Context, r *httpapi.Request) (*htt
 			out.redactSecret(auth)
 			all = append(all, out)
 		}
-		slices.SortStableFunc(all, func(x, y tokenJSON) int { return tokenSortRank(x) - tokenSortRank(y) })
-		return a.watchLinks(ws, tx, res)
+		slices.SortStableFunc(all, func(x, y tokenJSON) int { return localTokensFirstRank(x) - localTokensFirstRank(y) })
+		return a.watchLinkedPoliciesAndRoles(ws, tx, res)
 	})
 	if err != nil {
 		return nil, err
@@ -90,17 +90,16 @@ func (a *aclAPI) handleListTokens(ctx context.Context, r *httpapi.Request) (*htt
 	return &httpapi.Response{Meta: &meta, Body: all}, nil
 }
 
-// watchLinks makes a read of tokens in a secondary datacenter depend on policies and roles: replication deletes and
+// watchLinkedPoliciesAndRoles makes a read of tokens in a secondary datacenter depend on policies and roles: replication deletes and
 // restores those without changing the tokens that link to them.
-func (a *aclAPI) watchLinks(ws store.WatchSet, tx *store.Txn, res query.Result) (query.Result, error) {
+func (a *aclAPI) watchLinkedPoliciesAndRoles(ws store.WatchSet, tx *store.Txn, res query.Result) (query.Result, error) {
 	if !a.IsSecondary() {
 		return res, nil
 	}
 	return acl.WatchLinks(ws, tx, res)
 }
 
-// tokenSortRank sorts local tokens first.
-func tokenSortRank(t tokenJSON) int {
+func localTokensFirstRank(t tokenJSON) int {
 	if t.Local {
 		return 0
 	}
@@ -140,7 +139,7 @@ func (a *aclAPI) handleGetToken(ctx context.Context, r *httpapi.Request) (*httpa
 	if err != nil {
 		return nil, err
 	}
-	if err := checkIDLength("token", r.PathValue("id")); err != nil {
+	if err := checkUUIDLength("token", r.PathValue("id")); err != nil {
 		return nil, err
 	}
 	return a.readTokenResponse(ctx, r.Options, acl.TokenByAccessor, r.PathValue("id"), r.Has("expanded"), func(t *tokenJSON) { t.redactSecret(auth) })
@@ -162,13 +161,13 @@ type expandedTokenJSON struct {
 }
 
 func (a *aclAPI) readTokenResponse(
-	ctx context.Context, o query.Options, get func(store.WatchSet, *store.Txn, string) (*acl.Token, query.Result, error), key string, expanded bool,
+	ctx context.Context, o query.Options, get func(store.WatchSet, *store.Txn, string) (*acl.Token, query.Result, error), accessorOrSecret string, expanded bool,
 	redact func(*tokenJSON),
 ) (*httpapi.Response, error) {
 	var body any
 	meta, err := a.Reader.Read(ctx, o, func(ws store.WatchSet, tx *store.Txn) (query.Result, error) {
 		body = nil
-		t, res, err := get(ws, tx, key)
+		t, res, err := get(ws, tx, accessorOrSecret)
 		if t == nil || err != nil || t.Expired(time.Now()) {
 			return res, err
 		}
@@ -183,7 +182,7 @@ func (a *aclAPI) readTokenResponse(
 				return res, err
 			}
 		}
-		return a.watchLinks(ws, tx, res)
+		return a.watchLinkedPoliciesAndRoles(ws, tx, res)
 	})
 	if body == nil && err == nil {
 		err = notExistError(failure.PermissionDenied, "token")
@@ -297,7 +296,7 @@ func (a *aclAPI) handleCreateToken(ctx context.Context, r *httpapi.Request) (*ht
 
 // createTokenFromBody creates a token, generating random IDs where b has none.
 func (a *aclAPI) createTokenFromBody(ctx context.Context, b *tokenBody) (*httpapi.Response, error) {
-	if err := a.requireLocalTokens(); err != nil {
+	if err := a.checkLocalTokensEnabled(); err != nil {
 		return nil, err
 	}
 	for _, id := range []struct {
@@ -320,10 +319,10 @@ func (a *aclAPI) createTokenFromBody(ctx context.Context, b *tokenBody) (*httpap
 	if err := a.applyCommand(ctx, acl.TypeToken, &acl.TokenChange{Op: acl.Create, Token: t}); err != nil {
 		return nil, err
 	}
-	return a.writtenTokenResponse(ctx, t.AccessorID)
+	return a.readBackTokenResponse(ctx, t.AccessorID)
 }
 
-func (a *aclAPI) writtenTokenResponse(ctx context.Context, accessor string) (*httpapi.Response, error) {
+func (a *aclAPI) readBackTokenResponse(ctx context.Context, accessor string) (*httpapi.Response, error) {
 	return stripQueryMeta(a.readTokenResponse(ctx, query.Options{}, acl.TokenByAccessor, accessor, false, func(*tokenJSON) {}))
 }
 
@@ -347,12 +346,12 @@ func (a *aclAPI) handleUpdateToken(ctx context.Context, r *httpapi.Request) (*ht
 	if err := a.applyCommand(ctx, acl.TypeToken, &acl.TokenChange{Op: acl.Update, Token: t}); err != nil {
 		return nil, err
 	}
-	return a.writtenTokenResponse(ctx, id)
+	return a.readBackTokenResponse(ctx, id)
 }
 
 // findUnexpiredToken returns the token, or nil if it is missing or expired.
-func (a *aclAPI) findUnexpiredToken(ctx context.Context, get func(store.WatchSet, *store.Txn, string) (*acl.Token, query.Result, error), key string) (*acl.Token, error) {
-	t, _, err := readRow(ctx, a, query.Options{}, bindKey(get, key))
+func (a *aclAPI) findUnexpiredToken(ctx context.Context, get func(store.WatchSet, *store.Txn, string) (*acl.Token, query.Result, error), accessorOrSecret string) (*acl.Token, error) {
+	t, _, err := readRow(ctx, a, query.Options{}, bindLookupArg(get, accessorOrSecret))
 	if t != nil && t.Expired(time.Now()) {
 		return nil, err
 	}
@@ -376,14 +375,14 @@ func (a *aclAPI) handleCloneToken(ctx context.Context, r *httpapi.Request) (*htt
 	}
 	clone := *t
 	tx, _ := a.DB.Read()
-	if clone.Grants, err = resolveLinkNames(tx, t.Grants); err != nil { // drops dangling links
+	if clone.Grants, err = refreshAndPruneLinks(tx, t.Grants); err != nil { // drops dangling links
 		return nil, err
 	}
 	clone.AccessorID, clone.SecretID, clone.Description, clone.Created = uuid.NewString(), uuid.NewString(), b.Description, time.Now().UnixNano()
 	if err := a.applyCommand(ctx, acl.TypeToken, &acl.TokenChange{Op: acl.Create, Token: clone}); err != nil {
 		return nil, err
 	}
-	return a.writtenTokenResponse(ctx, clone.AccessorID)
+	return a.readBackTokenResponse(ctx, clone.AccessorID)
 }
 
 func (a *aclAPI) handleDeleteToken(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {

@@ -85,7 +85,7 @@ type caAPI struct {
 func New(d endpoint.Deps, c Config) endpoint.Endpoint {
 	d.Logger = d.Logger.With(logging.KeyComponent, "agent.ca")
 	a := &caAPI{Deps: d, Config: c}
-	return endpoint.Endpoint{Routes: a.routes(), Tasks: []leader.Task{{Name: "certificate authority", Run: a.runLeaderTask}}}
+	return endpoint.Endpoint{Routes: a.routes(), Tasks: []leader.Task{{Name: "certificate authority", Run: a.runRootMaintenance}}}
 }
 
 func (a *caAPI) routes() []httpapi.Route {
@@ -190,8 +190,8 @@ func (a *caAPI) handleListRoots(ctx context.Context, r *httpapi.Request) (*httpa
 	return resp, nil
 }
 
-// requireOperator fails unless the request's token has operator permission.
-func (a *caAPI) requireOperator(ctx context.Context, r *httpapi.Request, access authz.Access) error {
+// requireEnabledAndOperator fails unless the request's token has operator permission.
+func (a *caAPI) requireEnabledAndOperator(ctx context.Context, r *httpapi.Request, access authz.Access) error {
 	if a.Disabled {
 		return errDisabled
 	}
@@ -209,7 +209,7 @@ type configurationJSON struct {
 }
 
 func (a *caAPI) handleGetConfiguration(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
-	if err := a.requireOperator(ctx, r, authz.Write); err != nil {
+	if err := a.requireEnabledAndOperator(ctx, r, authz.Write); err != nil {
 		return nil, err
 	}
 	var caState *ca.Config
@@ -232,7 +232,7 @@ func (a *caAPI) handleGetConfiguration(ctx context.Context, r *httpapi.Request) 
 }
 
 func (a *caAPI) handleUpdateConfiguration(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
-	if err := a.requireOperator(ctx, r, authz.Write); err != nil {
+	if err := a.requireEnabledAndOperator(ctx, r, authz.Write); err != nil {
 		return nil, err
 	}
 	var body struct {
@@ -261,5 +261,5 @@ func (a *caAPI) handleUpdateConfiguration(ctx context.Context, r *httpapi.Reques
 		return nil, failure.New(failure.BadRequest, "State must not be changed: the provider stores none")
 	}
 	caConfig.Settings.ForceWithoutCrossSigning = body.ForceWithoutCrossSigning || body.Snake
-	return &httpapi.Response{}, a.updateConfiguration(ctx, caConfig, body.Rotate)
+	return &httpapi.Response{}, a.updateConfigAndMaybeRotate(ctx, caConfig, body.Rotate)
 }

@@ -18,16 +18,16 @@ import (
 // to expire.
 const rootCheckInterval = time.Hour
 
-// runLeaderTask creates the first root, deletes roots that are no longer needed, and warns before the active one
+// runRootMaintenance creates the first root, deletes roots that are no longer needed, and warns before the active one
 // expires. In a secondary datacenter it watches the primary's roots instead.
-func (a *caAPI) runLeaderTask(ctx context.Context) error {
+func (a *caAPI) runRootMaintenance(ctx context.Context) error {
 	switch {
 	case a.Disabled:
 		return nil
 	case a.IsSecondary():
-		return a.watchPrimaryRoots(ctx)
+		return a.keepSyncedWithPrimary(ctx)
 	}
-	if err := a.ensurePrimaryRoot(ctx); err != nil {
+	if err := a.ensureOwnRootCert(ctx); err != nil {
 		return err
 	}
 	tick := time.NewTicker(rootCheckInterval)
@@ -44,8 +44,8 @@ func (a *caAPI) runLeaderTask(ctx context.Context) error {
 	}
 }
 
-// ensurePrimaryRoot creates a root if the cluster has none, or if this datacenter has just been promoted to primary.
-func (a *caAPI) ensurePrimaryRoot(ctx context.Context) error {
+// ensureOwnRootCert creates a root if the cluster has none, or if this datacenter has just been promoted to primary.
+func (a *caAPI) ensureOwnRootCert(ctx context.Context) error {
 	a.changeMu.Lock()
 	defer a.changeMu.Unlock()
 	switch caState, signer, err := a.activeSigner(); {
@@ -66,7 +66,7 @@ func (a *caAPI) ensurePrimaryRoot(ctx context.Context) error {
 			}
 		}
 	}
-	root, err := a.installRoot(ctx, nil, nil, clusterID, a.Initial)
+	root, err := a.createAndActivateRoot(ctx, nil, nil, clusterID, a.Initial)
 	if err != nil {
 		return fmt.Errorf("create the first root certificate: %w", err)
 	}
@@ -82,16 +82,16 @@ func newUUID() string {
 	return fmt.Sprintf("%x-%x-%x-%x-%x", b[:4], b[4:6], b[6:8], b[8:10], b[10:])
 }
 
-// installRoot creates a root, or uses the one in caConfig with its key, and makes it active. It replaces old, which is
+// createAndActivateRoot creates a root, or uses the one in caConfig with its key, and makes it active. It replaces old, which is
 // nil for the first root. If crossSigner is not nil, it cross-signs the new root with old's key. The caller must hold
 // changeMu.
-func (a *caAPI) installRoot(ctx context.Context, old *ca.Root, crossSigner *signer.Signer, clusterID string, caConfig ca.ParsedConfig) (*ca.Root, error) {
+func (a *caAPI) createAndActivateRoot(ctx context.Context, old *ca.Root, crossSigner *signer.Signer, clusterID string, caConfig ca.ParsedConfig) (*ca.Root, error) {
 	extended := caConfig
 	if old != nil && time.Now().Unix() < old.NotBefore {
 		// If it is this server's clock that is wrong, the new root must still be valid once that is corrected.
 		extended.Settings.RootTTL = max(caConfig.Settings.RootTTL, time.Until(time.Unix(old.NotAfter, 0)))
 	}
-	root, key, err := a.newRoot(ctx, clusterID, extended)
+	root, key, err := a.generateOrImportRoot(ctx, clusterID, extended)
 	if err != nil {
 		return nil, err
 	}
@@ -136,8 +136,8 @@ func (a *caAPI) crossSignRoot(ctx context.Context, old *signer.Signer, root *ca.
 	return nil
 }
 
-// newRoot creates a root according to the settings, or returns the operator-provided one.
-func (a *caAPI) newRoot(ctx context.Context, clusterID string, caConfig ca.ParsedConfig) (*ca.Root, string, error) {
+// generateOrImportRoot creates a root according to the settings, or returns the operator-provided one.
+func (a *caAPI) generateOrImportRoot(ctx context.Context, clusterID string, caConfig ca.ParsedConfig) (*ca.Root, string, error) {
 	now, s := time.Now(), caConfig.Settings
 	if s.RootCert != "" {
 		root, err := signer.ImportRoot(s.RootCert, caConfig.PrivateKey, spiffe.TrustDomainFor(clusterID), now)
@@ -155,8 +155,9 @@ func (a *caAPI) newRoot(ctx context.Context, clusterID string, caConfig ca.Parse
 	return root, text, err
 }
 
-// updateConfiguration stores settings. It creates a new root if the settings require it or rotate is true.
-func (a *caAPI) updateConfiguration(ctx context.Context, caConfig ca.ParsedConfig, rotate bool) error {
+// updateConfigAndMaybeRotate stores settings. It creates a new root if the settings require it or forceRotation is
+// true.
+func (a *caAPI) updateConfigAndMaybeRotate(ctx context.Context, caConfig ca.ParsedConfig, forceRotation bool) error {
 	a.changeMu.Lock()
 	defer a.changeMu.Unlock()
 	tx, _ := a.DB.Read()
@@ -173,10 +174,10 @@ func (a *caAPI) updateConfiguration(ctx context.Context, caConfig ca.ParsedConfi
 	}
 	s := caConfig.Settings
 	if a.IsSecondary() {
-		return a.updateSecondaryConfiguration(ctx, caState, old, s, rotate)
+		return a.updateSecondaryConfiguration(ctx, caState, old, s, forceRotation)
 	}
 	switch {
-	case !rotate && !ca.NeedsRotation(caState.Settings, s):
+	case !forceRotation && !ca.NeedsRotation(caState.Settings, s):
 		_, err := a.Applier.Apply(ctx, ca.TypeChange, &ca.Change{Settings: s, Root: old.ID})
 		return err
 	case s.RootCert != "" && s.RootCert == caState.Settings.RootCert:
@@ -190,7 +191,7 @@ func (a *caAPI) updateConfiguration(ctx context.Context, caConfig ca.ParsedConfi
 			return err
 		}
 	}
-	root, err := a.installRoot(ctx, old, crossSigner, caState.ClusterID, caConfig)
+	root, err := a.createAndActivateRoot(ctx, old, crossSigner, caState.ClusterID, caConfig)
 	if err != nil {
 		return fmt.Errorf("rotate the root certificate: %w", err)
 	}
@@ -234,7 +235,7 @@ func (a *caAPI) rotateNotYetValidRoot(ctx context.Context, tx *store.Txn, r *ca.
 		return nil
 	}
 	log.Warn("the root certificate is not valid yet; rotating it", "do", "check the clocks of the servers")
-	return a.updateConfiguration(ctx, ca.ParsedConfig{Settings: caState.Settings}, true)
+	return a.updateConfigAndMaybeRotate(ctx, ca.ParsedConfig{Settings: caState.Settings}, true)
 }
 
 // pruneRoots deletes roots that are no longer needed, if there are any.

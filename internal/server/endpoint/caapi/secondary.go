@@ -41,7 +41,7 @@ type intermediateResponse struct {
 
 // handleSignIntermediate signs the intermediate certificate of another datacenter.
 func (a *caAPI) handleSignIntermediate(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
-	if err := a.requireOperator(ctx, r, authz.Write); err != nil {
+	if err := a.requireEnabledAndOperator(ctx, r, authz.Write); err != nil {
 		return nil, err
 	}
 	var body intermediateRequest
@@ -55,7 +55,7 @@ func (a *caAPI) handleSignIntermediate(ctx context.Context, r *httpapi.Request) 
 	if err != nil {
 		return nil, err
 	}
-	caState, signer, serial, err := a.allocateSerialForActiveRoot(ctx)
+	caState, signer, serial, err := a.activeSignerWithNewSerial(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -82,9 +82,9 @@ const rootsWatchWait = 5 * time.Minute
 // join it first, and an election there takes a few seconds.
 const failureGrace = 15 * time.Second
 
-// watchPrimaryRoots is the leader task in a secondary datacenter. It keeps the roots in sync with the primary's and
+// keepSyncedWithPrimary is the leader task in a secondary datacenter. It keeps the roots in sync with the primary's and
 // renews the intermediate certificate.
-func (a *caAPI) watchPrimaryRoots(ctx context.Context) error {
+func (a *caAPI) keepSyncedWithPrimary(ctx context.Context) error {
 	if a.Initial.Settings.RootCert != "" {
 		a.Logger.Warn("connect.ca_config.root_cert is ignored: only the primary datacenter has a root certificate", "primary", a.Primary)
 	}
@@ -95,7 +95,7 @@ func (a *caAPI) watchPrimaryRoots(ctx context.Context) error {
 		}
 		a.changeMu.Lock()
 		defer a.changeMu.Unlock()
-		return struct{}{}, newIndex, a.syncWithPrimary(ctx, list, nil)
+		return struct{}{}, newIndex, a.adoptRootsAndRenewIntermediate(ctx, list, nil)
 	}
 	var failingSince, lastLogged time.Time // zero while there is no failure
 	for _, err := range client.Watch(ctx, 0, backoff.New(minBackoff, maxBackoff), syncOnce) {
@@ -134,11 +134,11 @@ func (a *caAPI) logSyncFailure(err error) {
 	}
 }
 
-// fetchPrimaryRoots returns the primary datacenter's roots. If index is not zero, it blocks until their index exceeds
-// it.
-func (a *caAPI) fetchPrimaryRoots(ctx context.Context, index uint64) (*rootList, uint64, error) {
+// fetchPrimaryRoots returns the primary datacenter's roots. If waitIndex is not zero, it blocks until their index
+// exceeds it.
+func (a *caAPI) fetchPrimaryRoots(ctx context.Context, waitIndex uint64) (*rootList, uint64, error) {
 	list := new(rootList)
-	resp, err := a.API.Get(ctx, "/v1/connect/ca/roots", client.Options{Datacenter: a.Primary, Index: index, Wait: rootsWatchWait}, list)
+	resp, err := a.API.Get(ctx, "/v1/connect/ca/roots", client.Options{Datacenter: a.Primary, Index: waitIndex, Wait: rootsWatchWait}, list)
 	return list, resp.Index, err
 }
 
@@ -152,10 +152,10 @@ type rootSync struct {
 	now                  time.Time
 }
 
-// syncWithPrimary makes the local roots match list, and renews the intermediate certificate if that is due. It writes
+// adoptRootsAndRenewIntermediate makes the local roots match list, and renews the intermediate certificate if that is due. It writes
 // nothing if they already match. If settings is not nil, it is stored and the intermediate is always renewed. The
 // caller must hold changeMu.
-func (a *caAPI) syncWithPrimary(ctx context.Context, list *rootList, settings *ca.Settings) error {
+func (a *caAPI) adoptRootsAndRenewIntermediate(ctx context.Context, list *rootList, settings *ca.Settings) error {
 	c, same, err := a.diffWithPrimary(list)
 	if err != nil {
 		return err
@@ -163,7 +163,7 @@ func (a *caAPI) syncWithPrimary(ctx context.Context, list *rootList, settings *c
 	if settings != nil {
 		c.Settings = *settings
 	}
-	renewed := settings != nil || c.old == nil || c.old.ID != c.active.ID || isRenewalDue(c.old.Signing, c.now)
+	renewed := settings != nil || c.old == nil || c.old.ID != c.active.ID || isPastHalfLifetime(c.old.Signing, c.now)
 	if renewed {
 		err = a.renewIntermediate(ctx, c)
 	} else {
@@ -267,8 +267,8 @@ func (l *rootList) parseRoots() ([]ca.Root, error) {
 	return rows, nil
 }
 
-// isRenewalDue reports whether half of an intermediate certificate's validity has passed. It is true for "".
-func isRenewalDue(certPEM string, now time.Time) bool {
+// isPastHalfLifetime reports whether half of an intermediate certificate's validity has passed. It is true for "".
+func isPastHalfLifetime(certPEM string, now time.Time) bool {
 	cert, err := signer.ParseCertificate(certPEM)
 	return err != nil || now.After(cert.NotBefore.Add(cert.NotAfter.Sub(cert.NotBefore)/2))
 }
@@ -336,9 +336,9 @@ func (a *caAPI) renewIntermediate(ctx context.Context, c *rootSync) error {
 const maxClockSkew = time.Minute
 
 // warnOnClockSkew warns if this server's clock differs from the primary datacenter's. now was read before the request.
-func (a *caAPI) warnOnClockSkew(primary, now time.Time) {
-	ahead := now.Sub(primary)
-	if behind := time.Until(primary); ahead <= maxClockSkew && behind <= maxClockSkew {
+func (a *caAPI) warnOnClockSkew(primaryTime, now time.Time) {
+	ahead := now.Sub(primaryTime)
+	if behind := time.Until(primaryTime); ahead <= maxClockSkew && behind <= maxClockSkew {
 		return
 	}
 	a.Logger.Warn("the clock of this server differs from that of the primary datacenter: certificates signed by the server that is ahead are not valid yet for the others",
@@ -369,13 +369,13 @@ func (a *caAPI) crossSignPrimaryRoot(ctx context.Context, c *rootSync) error {
 	return nil
 }
 
-// updateSecondaryConfiguration stores settings in a secondary datacenter. A new key type, or rotate, renews the
+// updateSecondaryConfiguration stores settings in a secondary datacenter. A new key type, or forceRenewal, renews the
 // intermediate certificate; the root can only be changed in the primary. The caller must hold changeMu.
-func (a *caAPI) updateSecondaryConfiguration(ctx context.Context, caState *ca.Config, old *ca.Root, s ca.Settings, rotate bool) error {
+func (a *caAPI) updateSecondaryConfiguration(ctx context.Context, caState *ca.Config, old *ca.Root, s ca.Settings, forceRenewal bool) error {
 	if s.RootCert != "" {
 		return failure.Newf(failure.Invalid, "RootCert can only be set in the primary datacenter %s", a.Primary)
 	}
-	if !rotate && !ca.NeedsRotation(caState.Settings, s) {
+	if !forceRenewal && !ca.NeedsRotation(caState.Settings, s) {
 		_, err := a.Applier.Apply(ctx, ca.TypeChange, &ca.Change{Settings: s, Root: old.ID})
 		return err
 	}
@@ -383,7 +383,7 @@ func (a *caAPI) updateSecondaryConfiguration(ctx context.Context, caState *ca.Co
 	if err != nil {
 		return fmt.Errorf("the datacenter %s must sign another intermediate certificate: %w", a.Primary, client.StripStatus(err))
 	}
-	return a.syncWithPrimary(ctx, list, &s)
+	return a.adoptRootsAndRenewIntermediate(ctx, list, &s)
 }
 
 // promoteToPrimary creates a root in a former secondary datacenter that the operator has made the primary. The
@@ -395,7 +395,7 @@ func (a *caAPI) promoteToPrimary(ctx context.Context, caState *ca.Config, crossS
 	if caConfig.Settings.ForceWithoutCrossSigning || !time.Now().Before(crossSigner.NotAfter()) {
 		crossSigner = nil
 	}
-	root, err := a.installRoot(ctx, old, crossSigner, caState.ClusterID, caConfig)
+	root, err := a.createAndActivateRoot(ctx, old, crossSigner, caState.ClusterID, caConfig)
 	if err != nil {
 		return fmt.Errorf("create a root certificate for the new primary datacenter: %w", err)
 	}

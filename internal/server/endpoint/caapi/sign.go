@@ -88,7 +88,7 @@ func (a *caAPI) Sign(ctx context.Context, token string, req *SignRequest) (*Sign
 		err = authz.Require(ctx, a.Authz, token, authz.Service, csr.Identity.Name, authz.Write)
 	} else {
 		csr.Node = req.Node
-		err = a.authorizeAgent(ctx, token, req.Node, csr.Identity.Name)
+		err = a.authorizeAgentCert(ctx, token, req.Node, csr.Identity.Name)
 	}
 	if err != nil {
 		return nil, err
@@ -105,8 +105,8 @@ func (a *caAPI) Sign(ctx context.Context, token string, req *SignRequest) (*Sign
 // maxNodeBytes bounds the node name in a certificate.
 const maxNodeBytes = 512
 
-// authorizeAgent requires node:write on node, and on the catalog node that has this ID.
-func (a *caAPI) authorizeAgent(ctx context.Context, token, node, id string) error {
+// authorizeAgentCert requires node:write on node, and on the catalog node that has this ID.
+func (a *caAPI) authorizeAgentCert(ctx context.Context, token, node, nodeID string) error {
 	if len(node) > maxNodeBytes {
 		return failure.Newf(failure.BadRequest, "Node has %d bytes, the limit is %d", len(node), maxNodeBytes)
 	}
@@ -114,21 +114,21 @@ func (a *caAPI) authorizeAgent(ctx context.Context, token, node, id string) erro
 		return err
 	}
 	tx, _ := a.DB.Read()
-	owner, err := catalog.NodeByID(tx, id)
+	owner, err := catalog.NodeByID(tx, nodeID)
 	if err != nil || owner == nil {
 		return err
 	}
 	auth, err := a.Authz.Resolve(ctx, token)
 	if err == nil && !auth.Allow(authz.Node, owner.Node, authz.Write) {
 		// The message does not name that node, because the token may not be allowed to read it.
-		err = failure.Newf(failure.PermissionDenied, "%s: the node ID %s belongs to another node", failure.TextPermissionDenied, id)
+		err = failure.Newf(failure.PermissionDenied, "%s: the node ID %s belongs to another node", failure.TextPermissionDenied, nodeID)
 	}
 	return err
 }
 
 // signLeaf signs a validated request.
 func (a *caAPI) signLeaf(ctx context.Context, req *signer.Request) (*SignResponse, error) {
-	caState, signer, serial, err := a.allocateSerialForActiveRoot(ctx)
+	caState, signer, serial, err := a.activeSignerWithNewSerial(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -143,9 +143,9 @@ func (a *caAPI) signLeaf(ctx context.Context, req *signer.Request) (*SignRespons
 	}, nil
 }
 
-// allocateSerialForActiveRoot returns the CA state, the active root's signer, and a serial number for a certificate
+// activeSignerWithNewSerial returns the CA state, the active root's signer, and a serial number for a certificate
 // that it signs.
-func (a *caAPI) allocateSerialForActiveRoot(ctx context.Context) (*ca.Config, *signer.Signer, ca.AllocatedSerial, error) {
+func (a *caAPI) activeSignerWithNewSerial(ctx context.Context) (*ca.Config, *signer.Signer, ca.AllocatedSerial, error) {
 	for tries := 0; ; tries++ {
 		caState, signer, err := a.activeSigner()
 		if err != nil {

@@ -10,8 +10,8 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/failure"
 )
 
-// change is one write in a batch: the body of /v1/catalog/register or /v1/catalog/deregister.
-type change struct {
+// batchChange is one write in a batch: the body of /v1/catalog/register or /v1/catalog/deregister.
+type batchChange struct {
 	Register   *registerBody
 	Deregister *deregisterBody
 }
@@ -35,7 +35,7 @@ var errOneChange = failure.New(failure.BadRequest, `Each change must be one of {
 // and one fsync of its log. The response has null for each successful write and an error for each failed one. If the
 // leader is unreachable, the whole request fails and can be retried: writes that were already applied are then no-ops.
 func (a *catalogAPI) handleApplyBatch(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
-	var changes []change
+	var changes []batchChange
 	if err := decodeWriteBody(r, &changes); err != nil {
 		return nil, err
 	}
@@ -77,7 +77,7 @@ func (a *catalogAPI) handleApplyBatch(ctx context.Context, r *httpapi.Request) (
 	return &httpapi.Response{Body: results}, nil
 }
 
-func (a *catalogAPI) applyChange(ctx context.Context, from *caller, c *change) error {
+func (a *catalogAPI) applyChange(ctx context.Context, from *caller, c *batchChange) error {
 	if c.Register != nil {
 		return a.authorizeAndRegister(ctx, from, c.Register)
 	}

@@ -71,9 +71,9 @@ func New(d endpoint.Deps, c Config) endpoint.Endpoint {
 func (a *catalogAPI) routes() []httpapi.Route {
 	routes := []httpapi.Route{
 		{Pattern: "/v1/catalog/nodes", Handle: a.handleListNodes, Unscoped: true, Addresses: true},
-		{Pattern: "/v1/catalog/node/{node}", Handle: a.handleGetNode, Addresses: true},
+		{Pattern: "/v1/catalog/node/{node}", Handle: a.handleGetNodeWithServices, Addresses: true},
 		{Pattern: "/v1/catalog/node-services/{node}", Handle: a.handleListNodeServices, Addresses: true},
-		{Pattern: "/v1/catalog/services", Handle: a.handleListServices},
+		{Pattern: "/v1/catalog/services", Handle: a.handleListServiceTags},
 		{Pattern: "/v1/catalog/service/{service}", Handle: a.handleListInstances, Addresses: true},
 		{Pattern: "/v1/catalog/connect/{service}", Handle: a.handleListConnectInstances, Addresses: true},
 		{Pattern: "/v1/health/node/{node}", Handle: a.handleListNodeChecks},
@@ -81,7 +81,7 @@ func (a *catalogAPI) routes() []httpapi.Route {
 		{Pattern: "/v1/health/service/{service}", Handle: a.handleGetServiceHealth, Addresses: true},
 		{Pattern: "/v1/health/connect/{service}", Handle: a.handleGetConnectHealth, Addresses: true},
 		{Pattern: "/v1/health/ingress/{service}", Handle: a.handleGetIngressHealth, Addresses: true},
-		{Pattern: "/v1/health/state/{state}", Handle: a.handleListChecksInState},
+		{Pattern: "/v1/health/state/{state}", Handle: a.handleListChecksByStatus},
 	}
 	for i := range routes {
 		routes[i].Consistency, routes[i].Discovery = true, true
@@ -92,14 +92,14 @@ func (a *catalogAPI) routes() []httpapi.Route {
 	}
 	writes := authz.PermissionsFor(authz.Write, authz.Service, authz.Node)
 	return append(routes,
-		httpapi.Route{Method: http.MethodGet, Pattern: "/v1/ctl/removed/{node}", Where: httpapi.Server, Handle: a.handleListRemovals},
-		httpapi.Route{Method: http.MethodGet, Pattern: "/v1/ctl/member/{node}", Where: httpapi.Leader, Handle: a.handleGetMember},
+		httpapi.Route{Method: http.MethodGet, Pattern: "/v1/ctl/removed/{node}", Where: httpapi.Server, Handle: a.handleListNodeRemovalRecords},
+		httpapi.Route{Method: http.MethodGet, Pattern: "/v1/ctl/member/{node}", Where: httpapi.Leader, Handle: a.handleGetGossipMember},
 		httpapi.Route{Method: http.MethodGet, Pattern: "/v1/ctl/mesh-gateways", Where: httpapi.Server, Consistency: true, Discovery: true, Handle: a.handleGetMeshGatewayHealth},
 		httpapi.Route{Method: http.MethodGet, Pattern: "/v1/ctl/services", Where: httpapi.Server, Consistency: true, Discovery: true, Handle: a.handleListServiceSummaries},
-		httpapi.Route{Method: http.MethodGet, Pattern: "/v1/ctl/visibility", Where: httpapi.Server, Handle: a.handleGetVisibility},
+		httpapi.Route{Method: http.MethodGet, Pattern: "/v1/ctl/visibility", Where: httpapi.Server, Handle: a.handleGetACLVisibility},
 		httpapi.Route{Method: http.MethodGet, Pattern: "/v1/ctl/critical", Where: httpapi.Server, Handle: a.handleListCriticalChecks},
 		httpapi.Route{Method: http.MethodPut, Pattern: "/v1/ctl/catalog", Where: httpapi.Leader, Permissions: writes, Handle: a.handleApplyBatch},
-		httpapi.Route{Method: http.MethodPut, Pattern: "/v1/ctl/catalog/degrade", Where: httpapi.Leader, Permissions: writes, Handle: a.handleDegradeCheck},
+		httpapi.Route{Method: http.MethodPut, Pattern: "/v1/ctl/catalog/degrade", Where: httpapi.Leader, Permissions: writes, Handle: a.handleWorsenCheckStatus},
 		httpapi.Route{Method: http.MethodPut, Pattern: "/v1/catalog/register", Where: httpapi.Leader, DatacenterOf: datacenterFromBody, Permissions: writes, Handle: a.handleRegister},
 		httpapi.Route{Method: http.MethodPut, Pattern: "/v1/catalog/deregister", Where: httpapi.Leader, DatacenterOf: datacenterFromBody, Permissions: writes, Handle: a.handleDeregister},
 	)
@@ -182,7 +182,7 @@ func (a *catalogAPI) handleListNodes(ctx context.Context, r *httpapi.Request) (*
 	}
 	var nodes []*catalog.Node
 	var origin coordinate.Origin
-	return serveList(ctx, a, &sel, listSpec{"nodes", []string{catalog.TableNodes}}, func(ws store.WatchSet, tx *store.Txn) (res query.Result, err error) {
+	return serveCachedList(ctx, a, &sel, listSpec{"nodes", []string{catalog.TableNodes}}, func(ws store.WatchSet, tx *store.Txn) (res query.Result, err error) {
 		if nodes, res, err = catalog.Nodes(ws, tx); err != nil {
 			return res, err
 		}
@@ -248,7 +248,7 @@ func (a *catalogAPI) readNodeServices(ctx context.Context, r *httpapi.Request) (
 	return node, rows, &meta, nil
 }
 
-func (a *catalogAPI) handleGetNode(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+func (a *catalogAPI) handleGetNodeWithServices(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
 	node, rows, meta, err := a.readNodeServices(ctx, r)
 	resp := &httpapi.Response{Meta: meta}
 	if err != nil {
@@ -271,15 +271,15 @@ func (a *catalogAPI) handleListNodeServices(ctx context.Context, r *httpapi.Requ
 	return &httpapi.Response{Meta: meta, Body: &nodeServiceList{Node: node, Services: rows}}, err
 }
 
-// handleListServices returns the service names with their tags. Nodes are read only if the request filters by them.
-func (a *catalogAPI) handleListServices(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+// handleListServiceTags returns the service names with their tags. Nodes are read only if the request filters by them.
+func (a *catalogAPI) handleListServiceTags(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
 	sel, err := newRequestFilter[serviceNode](ctx, a, r)
 	if err != nil {
 		return nil, err
 	}
 	metaFilter := parseNodeMetaFilter(r)
 	if sel.filter == nil && len(metaFilter) == 0 {
-		return a.listAllServices(ctx, sel)
+		return a.serveUnfilteredServiceTags(ctx, sel)
 	}
 	var instances []catalog.Instance
 	meta, err := a.Reader.Read(ctx, r.Options, func(ws store.WatchSet, tx *store.Txn) (res query.Result, err error) {
@@ -291,16 +291,16 @@ func (a *catalogAPI) handleListServices(ctx context.Context, r *httpapi.Request)
 	}
 	tags := tagsByService{}
 	for _, in := range instances {
-		if sel.canReadService(in.Service.Service) && metaFilter.matchesNode(in.Node) && sel.filter.Match(newServiceNode(in)) {
+		if sel.canReadService(in.Service.Service) && metaFilter.matchesNode(in.Node) && sel.filter.Match(newFlatInstanceRow(in)) {
 			tags.add(in.Service)
 		}
 	}
 	return &httpapi.Response{Meta: &meta, Body: tags.sortedTags()}, nil
 }
 
-func (a *catalogAPI) listAllServices(ctx context.Context, sel requestFilter[serviceNode]) (*httpapi.Response, error) {
+func (a *catalogAPI) serveUnfilteredServiceTags(ctx context.Context, sel requestFilter[serviceNode]) (*httpapi.Response, error) {
 	var services []*catalog.Service
-	return serveList(ctx, a, &sel, listSpec{"services", []string{catalog.TableServices}}, func(ws store.WatchSet, tx *store.Txn) (res query.Result, err error) {
+	return serveCachedList(ctx, a, &sel, listSpec{"services", []string{catalog.TableServices}}, func(ws store.WatchSet, tx *store.Txn) (res query.Result, err error) {
 		services, res, err = catalog.Services(ws, tx)
 		return res, err
 	}, func() (any, error) {
@@ -348,7 +348,7 @@ func (a *catalogAPI) handleListServiceChecks(ctx context.Context, r *httpapi.Req
 	})
 }
 
-func (a *catalogAPI) handleListChecksInState(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+func (a *catalogAPI) handleListChecksByStatus(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
 	state, metaFilter := r.PathValue("state"), parseNodeMetaFilter(r)
 	if state == "" {
 		return nil, errMissingState
@@ -372,7 +372,7 @@ func (a *catalogAPI) serveChecks(ctx context.Context, r *httpapi.Request, l list
 	}
 	var checks []*catalog.Check
 	var origin coordinate.Origin
-	return serveList(ctx, a, &sel, l, func(ws store.WatchSet, tx *store.Txn) (res query.Result, err error) {
+	return serveCachedList(ctx, a, &sel, l, func(ws store.WatchSet, tx *store.Txn) (res query.Result, err error) {
 		if checks, res, err = read(ws, tx); err != nil {
 			return res, err
 		}

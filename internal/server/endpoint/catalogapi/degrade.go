@@ -22,9 +22,9 @@ type degradeBody struct {
 	Output string
 }
 
-// handleDegradeCheck makes the status of an existing check worse. It requires node:write, which already allows deregistering the
+// handleWorsenCheckStatus makes the status of an existing check worse. It requires node:write, which already allows deregistering the
 // check's service. The response does not reveal whether the check exists, because the token may be unable to read it.
-func (a *catalogAPI) handleDegradeCheck(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+func (a *catalogAPI) handleWorsenCheckStatus(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
 	var body degradeBody
 	if err := decodeWriteBody(r, &body); err != nil {
 		return nil, err
@@ -39,13 +39,13 @@ func (a *catalogAPI) handleDegradeCheck(ctx context.Context, r *httpapi.Request)
 		return nil, failure.New(failure.BadRequest, `Status must be "warning" or "critical"`)
 	case !c.auth.Allow(authz.Node, body.Node, authz.Write):
 		return nil, authz.DeniedError(c.auth, authz.Node, body.Node, authz.Write)
-	case isReserved(body.ServiceID):
+	case isReservedService(body.ServiceID):
 		return nil, errReserved
 	}
 	if err := a.checkNodeOwnership(ctx, c, body.Node); err != nil {
 		return nil, err
 	}
-	return writeResultResponse(a.applyDegrade(ctx, &catalog.Check{
+	return trueOrErrorResponse(a.worsenCheckStatus(ctx, &catalog.Check{
 		Node:        body.Node,
 		CheckID:     body.CheckID,
 		ServiceID:   body.ServiceID,
@@ -56,8 +56,8 @@ func (a *catalogAPI) handleDegradeCheck(ctx context.Context, r *httpapi.Request)
 	}))
 }
 
-// applyDegrade proposes an authorized report unless it is a no-op, since agents resend it with every full sync.
-func (a *catalogAPI) applyDegrade(ctx context.Context, report *catalog.Check) error {
+// worsenCheckStatus proposes an authorized report unless it is a no-op, since agents resend it with every full sync.
+func (a *catalogAPI) worsenCheckStatus(ctx context.Context, report *catalog.Check) error {
 	tx, _ := a.DB.Read()
 	degraded, err := catalog.DegradedCheck(tx, report)
 	if degraded == nil {

@@ -65,8 +65,8 @@ func filterRows[Row any](rows []*Row, keep func(*Row) bool) []*Row {
 	return out
 }
 
-// hasTags reports whether the instance has all tags, ignoring case. Empty tags are ignored.
-func hasTags(s *catalog.Service, tags []string) bool {
+// hasAllTags reports whether the instance has all tags, ignoring case. Empty tags are ignored.
+func hasAllTags(s *catalog.Service, tags []string) bool {
 	for _, want := range tags {
 		if want != "" && !slices.ContainsFunc(s.Tags, func(tag string) bool { return strings.EqualFold(tag, want) }) {
 			return false

@@ -17,7 +17,7 @@ import (
 )
 
 func (a *catalogAPI) handleGetServiceHealth(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
-	return a.serveHealth(ctx, r, instanceQuery{Target: catalog.Target{Service: r.PathValue("service")}})
+	return a.serveInstancesWithChecks(ctx, r, instanceQuery{Target: catalog.Target{Service: r.PathValue("service")}})
 }
 
 // handleGetIngressHealth returns the instances of the ingress gateways that expose a service.
@@ -25,23 +25,23 @@ func (a *catalogAPI) handleGetIngressHealth(ctx context.Context, r *httpapi.Requ
 	if err := authz.Require(ctx, a.Authz, r.Options.Token, authz.Service, r.PathValue("service"), authz.Read); err != nil {
 		return nil, err
 	}
-	return a.serveHealth(ctx, r, instanceQuery{Target: catalog.Target{Service: r.PathValue("service")}, ingress: true})
+	return a.serveInstancesWithChecks(ctx, r, instanceQuery{Target: catalog.Target{Service: r.PathValue("service")}, ingress: true})
 }
 
 func (a *catalogAPI) handleGetConnectHealth(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
 	if err := authz.Require(ctx, a.Authz, r.Options.Token, authz.Service, r.PathValue("service"), authz.Read); err != nil {
 		return nil, err
 	}
-	return a.serveHealth(ctx, r, instanceQuery{Target: catalog.Target{Service: r.PathValue("service"), Connect: true}})
+	return a.serveInstancesWithChecks(ctx, r, instanceQuery{Target: catalog.Target{Service: r.PathValue("service"), Connect: true}})
 }
 
 // handleGetMeshGatewayHealth returns all mesh gateways, regardless of name.
 func (a *catalogAPI) handleGetMeshGatewayHealth(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
-	return a.serveHealth(ctx, r, instanceQuery{Target: catalog.Target{Gateways: true}})
+	return a.serveInstancesWithChecks(ctx, r, instanceQuery{Target: catalog.Target{Gateways: true}})
 }
 
-// serveHealth returns the instances of a target with their checks.
-func (a *catalogAPI) serveHealth(ctx context.Context, r *httpapi.Request, target instanceQuery) (*httpapi.Response, error) {
+// serveInstancesWithChecks returns the instances of a target with their checks.
+func (a *catalogAPI) serveInstancesWithChecks(ctx context.Context, r *httpapi.Request, target instanceQuery) (*httpapi.Response, error) {
 	if target.Service == "" && !target.Gateways {
 		return nil, errMissingService
 	}
@@ -109,7 +109,7 @@ func (l instanceQuery) findImportedInstances(ws store.WatchSet, tx *store.Txn, a
 	if err != nil || head == nil {
 		return &HealthResult{}, res, err
 	}
-	found, err := a.healthCache.get(healthCacheKey{l.Target, l.peer, l.useWAN}, head, func() ([]catalog.Health, error) { return read(), nil })
+	found, err := a.healthCache.getOrLoad(healthCacheKey{l.Target, l.peer, l.useWAN}, head, func() ([]catalog.Health, error) { return read(), nil })
 	return found, res, err
 }
 
@@ -181,7 +181,7 @@ func buildFilteredResponse[Row any](f *HealthResult, l *encodedRows, w *instance
 	selected := make([]int, 0, len(f.rows))
 	for i := range f.rows {
 		h := &f.rows[i]
-		if w.passing && !h.Passing() || !hasTags(h.Service, w.tags) || !w.meta.matchesNode(h.Node) || !w.canReadInstance(h.Instance) {
+		if w.passing && !h.Passing() || !hasAllTags(h.Service, w.tags) || !w.meta.matchesNode(h.Node) || !w.canReadInstance(h.Instance) {
 			continue
 		}
 		if w.filter == nil || w.filter.Match(toRow(h)) {
@@ -202,10 +202,10 @@ func (f *HealthResult) healthResponse(w *instanceFilter[instanceHealth]) (*httpa
 
 // instancesResponse returns the selected instances.
 func (f *HealthResult) instancesResponse(w *instanceFilter[serviceNode]) (*httpapi.SharedBody, error) {
-	if err := f.encodeFlatRows(); err != nil {
+	if err := f.encodeRowsWithoutChecks(); err != nil {
 		return nil, err
 	}
-	return buildFilteredResponse(f, &f.flat, w, func(h *catalog.Health) *serviceNode { return newServiceNode(h.Instance) })
+	return buildFilteredResponse(f, &f.flat, w, func(h *catalog.Health) *serviceNode { return newFlatInstanceRow(h.Instance) })
 }
 
 // CompileHealthFilter compiles a filter expression, such as a subset's, for instances with their checks; "" matches

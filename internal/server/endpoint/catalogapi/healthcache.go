@@ -56,9 +56,9 @@ type encodedRows struct {
 	responses map[string]*httpapi.SharedBody
 }
 
-// get returns the target's health at head, and calls read if it is not cached. Without a head the
+// getOrLoad returns the target's health at head, and calls read if it is not cached. Without a head the
 // result is not cached, because there would be no way to detect a change.
-func (b *healthCache) get(t healthCacheKey, head *catalog.Head, read func() ([]catalog.Health, error)) (*HealthResult, error) {
+func (b *healthCache) getOrLoad(t healthCacheKey, head *catalog.Head, read func() ([]catalog.Health, error)) (*HealthResult, error) {
 	t.Service = strings.ToLower(t.Service)
 	b.mu.Lock()
 	old := b.entries[t]
@@ -93,7 +93,7 @@ func (f *HealthResult) encodeRows(old *HealthResult) error {
 		if at, ok := oldIndex[row.Service]; ok && old.rows[at].Node == row.Node && slices.Equal(old.rows[at].Checks, row.Checks) {
 			f.health.json[i] = old.health.json[at]
 		} else {
-			encoded, err := json.Marshal(newInstanceHealth(f.withTranslatedAddresses(row)))
+			encoded, err := json.Marshal(newInstanceHealth(f.withWANAddressesIfEnabled(row)))
 			if err != nil {
 				return err
 			}
@@ -104,8 +104,8 @@ func (f *HealthResult) encodeRows(old *HealthResult) error {
 	return nil
 }
 
-// encodeFlatRows encodes the rows without checks, once.
-func (f *HealthResult) encodeFlatRows() error {
+// encodeRowsWithoutChecks encodes the rows without checks, once.
+func (f *HealthResult) encodeRowsWithoutChecks() error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if f.isFlat {
@@ -113,7 +113,7 @@ func (f *HealthResult) encodeFlatRows() error {
 	}
 	flat := make([][]byte, len(f.rows))
 	for i := range f.rows {
-		encoded, err := json.Marshal(newServiceNode(f.withTranslatedAddresses(&f.rows[i]).Instance))
+		encoded, err := json.Marshal(newFlatInstanceRow(f.withWANAddressesIfEnabled(&f.rows[i]).Instance))
 		if err != nil {
 			return err
 		}

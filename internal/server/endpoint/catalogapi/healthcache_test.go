@@ -39,7 +39,7 @@ func TestOnlyChangedRowsAreReencoded(t *testing.T) {
 	rows := []catalog.Health{row("n1"), row("n2"), row("n3")}
 	get := func(head *catalog.Head, rows ...catalog.Health) *HealthResult {
 		t.Helper()
-		h, err := b.get(target, head, func() ([]catalog.Health, error) { return rows, nil })
+		h, err := b.getOrLoad(target, head, func() ([]catalog.Health, error) { return rows, nil })
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -38,10 +38,10 @@ func (s *requestFilter[Row]) isAnonymousWithoutReadAccess() bool {
 	return s.req.Options.Token == "" && !s.peer && authz.CanReadNone(s.auth, authz.Service, authz.Node)
 }
 
-// serveList serves a list request. read loads the rows, and body then returns those that match the request and are
+// serveCachedList serves a list request. read loads the rows, and body then returns those that match the request and are
 // readable by the token. Neither is called for an unfiltered list that has been requested twice and has not changed
 // since.
-func serveList[Row any](ctx context.Context, a *catalogAPI, sel *requestFilter[Row], l listSpec, read query.ReadFunc, body func() (any, error)) (*httpapi.Response, error) {
+func serveCachedList[Row any](ctx context.Context, a *catalogAPI, sel *requestFilter[Row], l listSpec, read query.ReadFunc, body func() (any, error)) (*httpapi.Response, error) {
 	cached := l.name != "" && sel.selectsAllRows()
 	if len(l.tables) > 0 && sel.isAnonymousWithoutReadAccess() {
 		read = func(ws store.WatchSet, tx *store.Txn) (query.Result, error) {

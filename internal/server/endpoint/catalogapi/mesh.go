@@ -97,7 +97,7 @@ func (l instanceQuery) findInstances(ws store.WatchSet, tx *store.Txn, cached *h
 		if l.hidden {
 			continue
 		}
-		part, err := cached.get(healthCacheKey{Target: t, useWAN: l.useWAN}, head, func() ([]catalog.Health, error) { return catalog.InstanceHealths(tx, t) })
+		part, err := cached.getOrLoad(healthCacheKey{Target: t, useWAN: l.useWAN}, head, func() ([]catalog.Health, error) { return catalog.InstanceHealths(tx, t) })
 		if err != nil {
 			return nil, res, err
 		}

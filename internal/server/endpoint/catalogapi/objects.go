@@ -68,7 +68,7 @@ func CheckResponse(c *catalog.Check) any {
 
 // CheckNotReserved returns an error if s is the servers' own service, which clients cannot change.
 func CheckNotReserved(s *catalog.Service) error {
-	if isReserved(s.ID) || isReserved(s.Service) {
+	if isReservedService(s.ID) || isReservedService(s.Service) {
 		return errReserved
 	}
 	return nil

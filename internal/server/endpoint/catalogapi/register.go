@@ -22,7 +22,7 @@ import (
 // above the agent's per-service limit.
 const maxChecks = 2048
 
-func isReserved(service string) bool { return strings.EqualFold(service, api.ConsulService) }
+func isReservedService(service string) bool { return strings.EqualFold(service, api.ConsulService) }
 
 var errReserved = failure.New(failure.BadRequest, `The service "consul" is reserved: the leader registers each server with this name`)
 
@@ -135,7 +135,7 @@ func (a *catalogAPI) handleRegister(ctx context.Context, r *httpapi.Request) (*h
 	if err != nil {
 		return nil, err
 	}
-	return writeResultResponse(a.authorizeAndRegister(ctx, c, &body))
+	return trueOrErrorResponse(a.authorizeAndRegister(ctx, c, &body))
 }
 
 func (a *catalogAPI) handleDeregister(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
@@ -147,7 +147,7 @@ func (a *catalogAPI) handleDeregister(ctx context.Context, r *httpapi.Request) (
 	if err != nil {
 		return nil, err
 	}
-	return writeResultResponse(a.authorizeAndDeregister(ctx, c, &body))
+	return trueOrErrorResponse(a.authorizeAndDeregister(ctx, c, &body))
 }
 
 // caller is the client of a write.
@@ -178,19 +178,19 @@ var errOtherAgent = errors.New("if both run, set another node_name on one of the
 // checkNodeOwnership rejects an agent's writes to a node that belongs to another agent. Otherwise the second of two
 // hosts with the same name would register its services on the first one's node, and remove the first one's services.
 // The write must be authorized first.
-func (a *catalogAPI) checkNodeOwnership(ctx context.Context, c *caller, name string) error {
+func (a *catalogAPI) checkNodeOwnership(ctx context.Context, c *caller, nodeName string) error {
 	callerID := c.nodeID
 	if callerID == "" {
 		return nil
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if name != "" && c.ownedNode == name {
+	if nodeName != "" && c.ownedNode == nodeName {
 		return nil
 	}
 	var id, address string
 	_, err := a.Reader.Read(ctx, query.Options{Mode: query.Stale}, func(_ store.WatchSet, tx *store.Txn) (query.Result, error) {
-		n, err := catalog.NodeByName(tx, name)
+		n, err := catalog.NodeByName(tx, nodeName)
 		if n != nil {
 			id, address = n.ID, n.Address
 		}
@@ -200,22 +200,22 @@ func (a *catalogAPI) checkNodeOwnership(ctx context.Context, c *caller, name str
 		return err
 	}
 	if (id == "" || strings.EqualFold(id, callerID)) && a.Member != nil {
-		id, address, _ = a.Member(name)
+		id, address, _ = a.Member(nodeName)
 	}
 	if id == "" || strings.EqualFold(id, callerID) {
-		c.ownedNode = name
+		c.ownedNode = nodeName
 		return nil
 	}
 	other := "another agent"
-	if c.auth.Allow(authz.Node, name, authz.Read) {
+	if c.auth.Allow(authz.Node, nodeName, authz.Read) {
 		other = "the agent at " + address + " with the node id " + id
 	}
-	return failure.Newf(failure.Conflict, "the node %s is %s, not the one with the node id %s: %w", name, other, callerID, errOtherAgent)
+	return failure.Newf(failure.Conflict, "the node %s is %s, not the one with the node id %s: %w", nodeName, other, callerID, errOtherAgent)
 }
 
-// handleGetMember returns the leader's view of the named gossip member. An agent that finds its node name registered
+// handleGetGossipMember returns the leader's view of the named gossip member. An agent that finds its node name registered
 // under another ID uses it to determine which ID is correct.
-func (a *catalogAPI) handleGetMember(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+func (a *catalogAPI) handleGetGossipMember(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
 	name := r.PathValue("node")
 	if err := authz.Require(ctx, a.Authz, r.Options.Token, authz.Node, name, authz.Read); err != nil {
 		return nil, err
@@ -230,8 +230,8 @@ func (a *catalogAPI) handleGetMember(ctx context.Context, r *httpapi.Request) (*
 	return &httpapi.Response{Body: member}, nil
 }
 
-// writeResultResponse returns err, or the response to a successful write.
-func writeResultResponse(err error) (*httpapi.Response, error) {
+// trueOrErrorResponse returns err, or the response to a successful write.
+func trueOrErrorResponse(err error) (*httpapi.Response, error) {
 	if err != nil {
 		return nil, err
 	}
@@ -313,7 +313,7 @@ func (a *catalogAPI) authorizeAndDeregister(ctx context.Context, c *caller, body
 	switch {
 	case body.Node == "":
 		return failure.New(failure.Invalid, "Must provide node")
-	case isReserved(body.ServiceID):
+	case isReservedService(body.ServiceID):
 		return errReserved
 	}
 	remember, member := !c.isAgent, false
@@ -514,18 +514,18 @@ func nanosToDurationString(value json.RawMessage) json.RawMessage {
 }
 
 // splitJSONObject splits a JSON object into its fields; missing and null have none.
-func splitJSONObject(raw json.RawMessage, name string) (map[string]json.RawMessage, error) {
+func splitJSONObject(raw json.RawMessage, nameForErrors string) (map[string]json.RawMessage, error) {
 	if len(raw) == 0 {
 		return nil, nil
 	}
 	var fields map[string]json.RawMessage
 	if err := json.Unmarshal(raw, &fields); err != nil {
-		return nil, failure.Newf(failure.BadRequest, "Request decode failed: %s: %w", name, err)
+		return nil, failure.Newf(failure.BadRequest, "Request decode failed: %s: %w", nameForErrors, err)
 	}
 	for field, value := range fields {
 		var compact bytes.Buffer
 		if err := json.Compact(&compact, value); err != nil {
-			return nil, failure.Newf(failure.BadRequest, "Request decode failed: %s: %w", name, err)
+			return nil, failure.Newf(failure.BadRequest, "Request decode failed: %s: %w", nameForErrors, err)
 		}
 		fields[field] = bytes.ToValidUTF8(compact.Bytes(), []byte("\uFFFD"))
 	}

@@ -23,8 +23,8 @@ const (
 // originAgent is the value of ?origin= with which an agent removes its own services.
 const originAgent = "agent"
 
-// handleListRemovals tells a node's agent which of its services and checks were removed through the catalog API.
-func (a *catalogAPI) handleListRemovals(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+// handleListNodeRemovalRecords tells a node's agent which of its services and checks were removed through the catalog API.
+func (a *catalogAPI) handleListNodeRemovalRecords(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
 	name := r.PathValue("node")
 	if name == "" {
 		return nil, errMissingNode

@@ -19,7 +19,7 @@ func (a *catalogAPI) handleListServiceSummaries(ctx context.Context, r *httpapi.
 	}
 	body := []*api.ServiceSummary{}
 	tables := []string{catalog.TableServices, catalog.TableChecks}
-	return serveList(ctx, a, &sel, listSpec{"summaries", tables}, func(ws store.WatchSet, tx *store.Txn) (query.Result, error) {
+	return serveCachedList(ctx, a, &sel, listSpec{"summaries", tables}, func(ws store.WatchSet, tx *store.Txn) (query.Result, error) {
 		body = []*api.ServiceSummary{} // a blocking query calls this repeatedly
 		canRead := func(s *catalog.Service) bool { return sel.canReadService(s.Service) && sel.canReadNode(s.Node) }
 		err := catalog.ForEachServiceSummary(ws, tx, canRead, func(s *catalog.ServiceSummary) error {

@@ -44,28 +44,28 @@ func parseTopic(name string) (stream.Topic, bool, error) {
 	return nodeTopic(name, arg), true, nil
 }
 
-// rowGuard shows a row only to clients that may read the node and the service; "" skips the check.
-type rowGuard struct{ node, service string }
+// rowACLGuard shows a row only to clients that may read the node and the service; "" skips the check.
+type rowACLGuard struct{ node, service string }
 
 // Visible implements endpoint.Guard.
-func (g rowGuard) Visible(auth authz.Authorizer) bool {
+func (g rowACLGuard) Visible(auth authz.Authorizer) bool {
 	return (g.node == "" || auth.Allow(authz.Node, g.node, authz.Read)) &&
 		(g.service == "" || auth.Allow(authz.Service, g.service, authz.Read))
 }
 
-// joinRowKey combines a node name and a service or check ID into one key.
-func joinRowKey(node, id string) string {
+// joinNodeAndID combines a node name and a service or check ID into one key.
+func joinNodeAndID(node, id string) string {
 	return strings.NewReplacer("%", "%25", "/", "%2F").Replace(node) + "/" + id
 }
 
-func splitRowKey(key string) (node, id string) {
+func splitNodeAndID(key string) (node, id string) {
 	node, id, _ = strings.Cut(key, "/")
 	return strings.NewReplacer("%2F", "/", "%25", "%").Replace(node), id
 }
 
-// visitChangedNames calls add with the name of the object of the given kind that a change to the watch index table
+// visitChangedObjectName calls add with the name of the object of the given kind that a change to the watch index table
 // affects.
-func visitChangedNames(c store.Change, kind string, add func(name string)) {
+func visitChangedObjectName(c store.Change, kind string, add func(name string)) {
 	if c.Table != catalog.TableHeads {
 		return
 	}
@@ -120,7 +120,7 @@ func (r serviceRow) AppendJSON(dst []byte) []byte {
 
 func servicesTopic() stream.Topic {
 	row := func(s *catalog.ServiceSummary) stream.Row {
-		return stream.Row{Key: strings.ToLower(s.Name), Guard: rowGuard{service: s.Name}, Value: serviceRow{
+		return stream.Row{Key: strings.ToLower(s.Name), Guard: rowACLGuard{service: s.Name}, Value: serviceRow{
 			Name: s.Name, Kind: s.Kind, Tags: s.Tags, Instances: s.Instances, Passing: s.Passing, Warning: s.Warning, Critical: s.Critical, Maintenance: s.Maintenance,
 			FailingNode: s.FailingNode, ProxyFor: s.ProxyFor,
 		}}
@@ -128,7 +128,7 @@ func servicesTopic() stream.Topic {
 	return stream.Topic{
 		Name: "services",
 		AffectedKeys: func(_ *store.Txn, c store.Change, add func(string)) error {
-			visitChangedNames(c, catalog.HeadService, add)
+			visitChangedObjectName(c, catalog.HeadService, add)
 			return nil
 		},
 		Row: func(tx *store.Txn, key string) (stream.Row, bool, error) {
@@ -188,19 +188,19 @@ func newCheckRow(c *catalog.Check) *checkRow {
 	}
 }
 
-func serviceTopic(topic, name string) stream.Topic {
+func serviceTopic(topic, serviceName string) stream.Topic {
 	row := func(h *catalog.Health) stream.Row {
 		r := instanceRow{Node: h.Node, Service: newServiceInstance(h.Service), Checks: make([]*checkRow, 0, len(h.Checks))}
 		for _, c := range h.Checks {
 			r.Checks = append(r.Checks, newCheckRow(c))
 		}
 		return stream.Row{
-			Key: joinRowKey(strings.ToLower(h.Node.Node), h.Service.ID), Value: r,
-			Guard: rowGuard{node: h.Node.Node, service: h.Service.Service},
+			Key: joinNodeAndID(strings.ToLower(h.Node.Node), h.Service.ID), Value: r,
+			Guard: rowACLGuard{node: h.Node.Node, service: h.Service.Service},
 		}
 	}
 	each := func(tx *store.Txn, visit func(*catalog.Health) error) error {
-		healths, err := catalog.InstanceHealths(tx, catalog.Target{Service: name})
+		healths, err := catalog.InstanceHealths(tx, catalog.Target{Service: serviceName})
 		if err != nil {
 			return err
 		}
@@ -218,15 +218,15 @@ func serviceTopic(topic, name string) stream.Topic {
 			for _, row := range []any{c.Before, c.After} {
 				switch r := row.(type) {
 				case *catalog.Service:
-					if r != nil && strings.EqualFold(r.Service, name) {
-						add(joinRowKey(strings.ToLower(r.Node), r.ID))
+					if r != nil && strings.EqualFold(r.Service, serviceName) {
+						add(joinNodeAndID(strings.ToLower(r.Node), r.ID))
 					}
 				case *catalog.Check:
 					switch {
 					case r.ServiceID == "":
 						node = r.Node
-					case strings.EqualFold(r.ServiceName, name):
-						add(joinRowKey(strings.ToLower(r.Node), r.ServiceID))
+					case strings.EqualFold(r.ServiceName, serviceName):
+						add(joinNodeAndID(strings.ToLower(r.Node), r.ServiceID))
 					}
 				case *catalog.Node:
 					node = r.Node
@@ -237,15 +237,15 @@ func serviceTopic(topic, name string) stream.Topic {
 			}
 			return each(tx, func(h *catalog.Health) error {
 				if strings.EqualFold(h.Node.Node, node) {
-					add(joinRowKey(strings.ToLower(node), h.Service.ID))
+					add(joinNodeAndID(strings.ToLower(node), h.Service.ID))
 				}
 				return nil
 			})
 		},
 		Row: func(tx *store.Txn, key string) (stream.Row, bool, error) {
-			n, id := splitRowKey(key)
+			n, id := splitNodeAndID(key)
 			h, err := catalog.InstanceHealthByID(tx, n, id)
-			if err != nil || h == nil || !strings.EqualFold(h.Service.Service, name) {
+			if err != nil || h == nil || !strings.EqualFold(h.Service.Service, serviceName) {
 				return stream.Row{}, false, err
 			}
 			return row(h), true, nil
@@ -286,13 +286,13 @@ func nodesTopic() stream.Topic {
 		if err != nil || s == nil {
 			return stream.Row{}, false, err
 		}
-		return stream.Row{Key: strings.ToLower(s.Node.Node), Value: newNodeRow(s), Guard: rowGuard{node: s.Node.Node}}, true, nil
+		return stream.Row{Key: strings.ToLower(s.Node.Node), Value: newNodeRow(s), Guard: rowACLGuard{node: s.Node.Node}}, true, nil
 	}
 	return stream.Topic{
 		Name: "nodes",
 		AffectedKeys: func(_ *store.Txn, c store.Change, add func(string)) error {
-			visitChangedNames(c, catalog.HeadNode, add)
-			visitChangedNames(c, catalog.HeadChecks, add)
+			visitChangedObjectName(c, catalog.HeadNode, add)
+			visitChangedObjectName(c, catalog.HeadChecks, add)
 			return nil
 		},
 		Row: rowOf,
@@ -324,12 +324,12 @@ const (
 	checkKeyPrefix   = "check/"
 )
 
-func nodeTopic(topic, name string) stream.Topic {
+func nodeTopic(topic, nodeName string) stream.Topic {
 	checkOf := func(c *catalog.Check) stream.Row {
-		return stream.Row{Key: checkKeyPrefix + c.CheckID, Value: newCheckRow(c), Same: c, Guard: rowGuard{node: c.Node, service: c.ServiceName}}
+		return stream.Row{Key: checkKeyPrefix + c.CheckID, Value: newCheckRow(c), Same: c, Guard: rowACLGuard{node: c.Node, service: c.ServiceName}}
 	}
 	serviceOf := func(s *catalog.Service) stream.Row {
-		return stream.Row{Key: serviceKeyPrefix + s.ID, Value: newServiceInstance(s), Same: s, Guard: rowGuard{node: s.Node, service: s.Service}}
+		return stream.Row{Key: serviceKeyPrefix + s.ID, Value: newServiceInstance(s), Same: s, Guard: rowACLGuard{node: s.Node, service: s.Service}}
 	}
 	return stream.Topic{
 		Name: topic,
@@ -337,15 +337,15 @@ func nodeTopic(topic, name string) stream.Topic {
 			for _, row := range []any{c.Before, c.After} {
 				switch r := row.(type) {
 				case *catalog.Node:
-					if strings.EqualFold(r.Node, name) {
+					if strings.EqualFold(r.Node, nodeName) {
 						add(nodeKey)
 					}
 				case *catalog.Service:
-					if strings.EqualFold(r.Node, name) {
+					if strings.EqualFold(r.Node, nodeName) {
 						add(serviceKeyPrefix + r.ID)
 					}
 				case *catalog.Check:
-					if strings.EqualFold(r.Node, name) {
+					if strings.EqualFold(r.Node, nodeName) {
 						add(checkKeyPrefix + r.CheckID)
 					}
 				}
@@ -354,34 +354,34 @@ func nodeTopic(topic, name string) stream.Topic {
 		},
 		Row: func(tx *store.Txn, key string) (stream.Row, bool, error) {
 			if id, ok := strings.CutPrefix(key, serviceKeyPrefix); ok {
-				h, err := catalog.InstanceHealthByID(tx, name, id)
+				h, err := catalog.InstanceHealthByID(tx, nodeName, id)
 				if err != nil || h == nil {
 					return stream.Row{}, false, err
 				}
 				return serviceOf(h.Service), true, nil
 			}
 			if id, ok := strings.CutPrefix(key, checkKeyPrefix); ok {
-				c, err := catalog.CheckByID(tx, name, id)
+				c, err := catalog.CheckByID(tx, nodeName, id)
 				if err != nil || c == nil {
 					return stream.Row{}, false, err
 				}
 				return checkOf(c), true, nil
 			}
-			n, err := catalog.NodeByName(tx, name)
+			n, err := catalog.NodeByName(tx, nodeName)
 			if err != nil || n == nil {
 				return stream.Row{}, false, err
 			}
-			return stream.Row{Key: nodeKey, Value: n, Same: n, Guard: rowGuard{node: n.Node}}, true, nil
+			return stream.Row{Key: nodeKey, Value: n, Same: n, Guard: rowACLGuard{node: n.Node}}, true, nil
 		},
 		ForEachRow: func(_ context.Context, tx *store.Txn, visit func(stream.Row) error) error {
-			n, err := catalog.NodeByName(tx, name)
+			n, err := catalog.NodeByName(tx, nodeName)
 			if err != nil || n == nil {
 				return err
 			}
-			if err := visit(stream.Row{Key: nodeKey, Value: n, Guard: rowGuard{node: n.Node}}); err != nil {
+			if err := visit(stream.Row{Key: nodeKey, Value: n, Guard: rowACLGuard{node: n.Node}}); err != nil {
 				return err
 			}
-			services, checks, err := catalog.NodeServicesAndChecks(tx, name)
+			services, checks, err := catalog.NodeServicesAndChecks(tx, nodeName)
 			if err != nil {
 				return err
 			}
@@ -402,20 +402,20 @@ func nodeTopic(topic, name string) stream.Topic {
 
 func checksTopic(topic string, include func(*catalog.Check) bool) stream.Topic {
 	rowOf := func(c *catalog.Check) stream.Row {
-		return stream.Row{Key: joinRowKey(strings.ToLower(c.Node), c.CheckID), Value: newCheckRow(c), Same: c, Guard: rowGuard{node: c.Node, service: c.ServiceName}}
+		return stream.Row{Key: joinNodeAndID(strings.ToLower(c.Node), c.CheckID), Value: newCheckRow(c), Same: c, Guard: rowACLGuard{node: c.Node, service: c.ServiceName}}
 	}
 	return stream.Topic{
 		Name: topic,
 		AffectedKeys: func(_ *store.Txn, c store.Change, add func(string)) error {
 			for _, row := range []any{c.Before, c.After} {
 				if r, ok := row.(*catalog.Check); ok {
-					add(joinRowKey(strings.ToLower(r.Node), r.CheckID))
+					add(joinNodeAndID(strings.ToLower(r.Node), r.CheckID))
 				}
 			}
 			return nil
 		},
 		Row: func(tx *store.Txn, key string) (stream.Row, bool, error) {
-			n, id := splitRowKey(key)
+			n, id := splitNodeAndID(key)
 			c, err := catalog.CheckByID(tx, n, id)
 			if err != nil || c == nil || !include(c) {
 				return stream.Row{}, false, err

@@ -135,7 +135,7 @@ type serviceNode struct {
 	ModifyIndex              uint64            `bexpr:"-"`
 }
 
-func newServiceNode(in catalog.Instance) *serviceNode {
+func newFlatInstanceRow(in catalog.Instance) *serviceNode {
 	n, s := in.Node, in.Service
 	row := &serviceNode{
 		ID:                       n.ID,

@@ -36,8 +36,8 @@ func serviceWithWANAddress(s *catalog.Service) *catalog.Service {
 	return s
 }
 
-// withTranslatedAddresses returns h with WAN addresses if f.useWAN is set.
-func (f *HealthResult) withTranslatedAddresses(h *catalog.Health) *catalog.Health {
+// withWANAddressesIfEnabled returns h with WAN addresses if f.useWAN is set.
+func (f *HealthResult) withWANAddressesIfEnabled(h *catalog.Health) *catalog.Health {
 	if !f.useWAN {
 		return h
 	}

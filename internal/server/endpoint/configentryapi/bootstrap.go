@@ -8,9 +8,9 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/failure"
 )
 
-// runBootstrapTask is the leader task that creates the missing entries of config_entries.bootstrap, on start and after
+// ensureBootstrapEntries is the leader task that creates the missing entries of config_entries.bootstrap, on start and after
 // each reload.
-func (a *configEntryAPI) runBootstrapTask(ctx context.Context) error {
+func (a *configEntryAPI) ensureBootstrapEntries(ctx context.Context) error {
 	for {
 		entries, changed := a.Bootstrap.Watch()
 		if len(entries) > 0 && a.IsSecondary() {

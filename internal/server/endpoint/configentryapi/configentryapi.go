@@ -50,7 +50,7 @@ func New(d endpoint.Deps, c Config) endpoint.Endpoint {
 	a := &configEntryAPI{d, c}
 	return endpoint.Endpoint{
 		Routes: a.routes(),
-		Tasks:  []leader.Task{{Name: "configuration entries", Run: a.runBootstrapTask}},
+		Tasks:  []leader.Task{{Name: "configuration entries", Run: a.ensureBootstrapEntries}},
 		Shared: a.replicationSpec(),
 	}
 }
@@ -64,7 +64,7 @@ func (a *configEntryAPI) routes() []httpapi.Route {
 	return []httpapi.Route{
 		{Method: http.MethodPost, Pattern: "/v1/ctl/config/check", Where: httpapi.Server, Handle: a.handleValidateEntry, Permissions: writes},
 		{Method: http.MethodPut, Pattern: "/v1/config", Where: httpapi.Leader, Handle: a.handlePutEntry, OwnedByPrimary: AlwaysForwardToPrimary, Permissions: writes},
-		{Method: http.MethodGet, Pattern: one, Where: httpapi.Server, Handle: a.handleGetEntries, Consistency: true},
+		{Method: http.MethodGet, Pattern: one, Where: httpapi.Server, Handle: a.handleGetOrListEntries, Consistency: true},
 		{Method: http.MethodDelete, Pattern: one, Where: httpapi.Leader, Handle: a.handleDeleteEntry, OwnedByPrimary: AlwaysForwardToPrimary},
 		{Method: http.MethodGet, Pattern: chain, Where: httpapi.Server, Handle: a.handleGetDiscoveryChain, Consistency: true},
 		{Method: http.MethodPost, Pattern: chain, Reads: true, Where: httpapi.Server, Handle: a.handleGetDiscoveryChain, Consistency: true},
@@ -74,8 +74,8 @@ func (a *configEntryAPI) routes() []httpapi.Route {
 // errReadOnly is returned for entries that only the servers write.
 var errReadOnly = failure.New(failure.PermissionDenied, failure.TextPermissionDenied+": only writeable by controller")
 
-// checkEntryAccess reports whether a token is allowed to access an entry, and which resource it needs a permission on.
-func checkEntryAccess(auth authz.Authorizer, kind, name string, a authz.Access) (ok bool, resource authz.Resource, resourceName string) {
+// canAccessEntry reports whether a token is allowed to access an entry, and which resource it needs a permission on.
+func canAccessEntry(auth authz.Authorizer, kind, name string, a authz.Access) (ok bool, resource authz.Resource, resourceName string) {
 	resource, resourceName = authz.Mesh, ""
 	switch kind {
 	case entry.KindServiceDefaults, entry.KindServiceResolver, entry.KindServiceSplitter, entry.KindServiceRouter:
@@ -100,7 +100,7 @@ func (a *configEntryAPI) requireEntryAccess(ctx context.Context, r *httpapi.Requ
 	if err != nil {
 		return err
 	}
-	if ok, resource, resourceName := checkEntryAccess(auth, kind, name, access); !ok {
+	if ok, resource, resourceName := canAccessEntry(auth, kind, name, access); !ok {
 		return authz.DeniedError(auth, resource, resourceName, access)
 	}
 	return nil
@@ -114,7 +114,7 @@ func (a *configEntryAPI) authorizeProposal(ctx context.Context, r *httpapi.Reque
 	if err != nil {
 		return err
 	}
-	if ok, resource, resourceName := checkEntryAccess(auth, p.Kind, p.Name, authz.Write); !ok {
+	if ok, resource, resourceName := canAccessEntry(auth, p.Kind, p.Name, authz.Write); !ok {
 		return authz.DeniedError(auth, resource, resourceName, authz.Write)
 	}
 	if err := authorizeEscapeHatches(auth, p.Entry); err != nil {
@@ -162,7 +162,7 @@ func (a *configEntryAPI) handlePutEntry(ctx context.Context, r *httpapi.Request)
 func (a *configEntryAPI) handleValidateEntry(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
 	p, err := a.parseAndAuthorizeProposal(ctx, r)
 	if unknown, ok := errors.AsType[*entry.UnknownKeyError](err); ok {
-		return nil, failure.Newf(failure.BadRequest, "%w; %s", unknown, suggestKeys(unknown))
+		return nil, failure.Newf(failure.BadRequest, "%w; %s", unknown, unknownKeyHint(unknown))
 	}
 	if err != nil {
 		return nil, err
@@ -170,8 +170,8 @@ func (a *configEntryAPI) handleValidateEntry(ctx context.Context, r *httpapi.Req
 	return &httpapi.Response{Body: true}, a.Writer.Validate(ctx, r.Options, p)
 }
 
-// suggestKeys returns a hint for an unknown key: the similar keys, or else all valid keys of its object.
-func suggestKeys(e *entry.UnknownKeyError) string {
+// unknownKeyHint returns a hint for an unknown key: the similar keys, or else all valid keys of its object.
+func unknownKeyHint(e *entry.UnknownKeyError) string {
 	var similar []string
 	for _, name := range e.Known {
 		if suggest.IsSimilar(strings.ToLower(e.Key()), strings.ToLower(name)) {
@@ -242,8 +242,8 @@ func (a *configEntryAPI) handleDeleteEntry(ctx context.Context, r *httpapi.Reque
 	return &httpapi.Response{Body: deleted}, err
 }
 
-// handleGetEntries returns one entry, or all entries of a kind.
-func (a *configEntryAPI) handleGetEntries(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+// handleGetOrListEntries returns one entry, or all entries of a kind.
+func (a *configEntryAPI) handleGetOrListEntries(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
 	kind, name, _ := strings.Cut(r.PathValue("entry"), "/")
 	if kind != "" {
 		if _, err := entry.New(kind); err != nil {
@@ -289,7 +289,7 @@ func (a *configEntryAPI) listEntries(ctx context.Context, r *httpapi.Request, ki
 	}
 	body := []byte{'['}
 	for _, row := range rows {
-		if ok, _, _ := checkEntryAccess(auth, row.Kind, row.Name, authz.Read); !r.Visible(ok) || !matches(row) {
+		if ok, _, _ := canAccessEntry(auth, row.Kind, row.Name, authz.Read); !r.Visible(ok) || !matches(row) {
 			continue
 		}
 		if len(body) > 1 {

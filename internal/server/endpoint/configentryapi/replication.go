@@ -20,7 +20,7 @@ func AlwaysForwardToPrimary(context.Context, *httpapi.Request) (bool, error) { r
 func (a *configEntryAPI) replicationSpec() endpoint.Shared {
 	return endpoint.Shared{
 		Name: "configuration entries", Tables: []string{configentry.TableEntries},
-		Rows: replicatedRows, Index: replicationIndex, CheckReadable: a.authorizeReplication, Write: a.applyReplicatedRows,
+		Rows: replicatedRows, Index: lastChangeIndex, CheckReadable: a.authorizeReplication, Write: a.applyReplicatedRows,
 	}
 }
 
@@ -40,7 +40,7 @@ func replicatedRows(ws store.WatchSet, tx *store.Txn, table string) ([]endpoint.
 	return shared, nil
 }
 
-func replicationIndex(tx *store.Txn, table string) (store.Index, error) {
+func lastChangeIndex(tx *store.Txn, table string) (store.Index, error) {
 	return store.MaxIndex(tx, table), nil
 }
 
@@ -56,7 +56,7 @@ func (a *configEntryAPI) authorizeReplication(ctx context.Context, token, _ stri
 		return err
 	}
 	for _, r := range rows {
-		if ok, resource, resourceName := checkEntryAccess(auth, r.Kind, r.Name, authz.Read); !ok {
+		if ok, resource, resourceName := canAccessEntry(auth, r.Kind, r.Name, authz.Read); !ok {
 			return authz.DeniedError(auth, resource, resourceName, authz.Read)
 		}
 	}

@@ -48,7 +48,7 @@ func (a *coordinateAPI) enqueueUpdate(e *coordinate.Entry) error {
 // runBatchWriter is the leader task that writes queued updates to the log.
 func (a *coordinateAPI) runBatchWriter(ctx context.Context) error {
 	arrived := a.openQueue()
-	defer a.closeQueue()
+	defer a.closeAndDiscardQueue()
 	timer := time.NewTimer(0)
 	defer timer.Stop()
 	sleep := func(d time.Duration) {
@@ -75,7 +75,7 @@ func (a *coordinateAPI) runBatchWriter(ctx context.Context) error {
 	}
 }
 
-// openQueue starts accepting updates. closeQueue discards the unwritten ones, because another server may become leader
+// openQueue starts accepting updates. closeAndDiscardQueue discards the unwritten ones, because another server may become leader
 // and store newer ones.
 func (a *coordinateAPI) openQueue() <-chan struct{} {
 	a.mu.Lock()
@@ -84,7 +84,7 @@ func (a *coordinateAPI) openQueue() <-chan struct{} {
 	return a.arrived
 }
 
-func (a *coordinateAPI) closeQueue() {
+func (a *coordinateAPI) closeAndDiscardQueue() {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	if n := len(a.pending); n > 0 {

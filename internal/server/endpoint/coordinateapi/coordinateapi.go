@@ -74,10 +74,10 @@ type Entry struct {
 
 func (a *coordinateAPI) routes() []httpapi.Route {
 	routes := []httpapi.Route{
-		{Method: http.MethodGet, Pattern: "/v1/coordinate/datacenters", Where: httpapi.Server, Handle: a.handleListDatacenters, Public: true, Unscoped: true},
+		{Method: http.MethodGet, Pattern: "/v1/coordinate/datacenters", Where: httpapi.Server, Handle: a.handleListWANCoordinates, Public: true, Unscoped: true},
 		{Method: http.MethodGet, Pattern: "/v1/coordinate/nodes", Where: httpapi.Server, Handle: a.handleListCoordinates, Unscoped: true},
 		{Method: http.MethodGet, Pattern: "/v1/coordinate/node/{node}", Where: httpapi.Server, Handle: a.handleGetNodeCoordinates, Unscoped: true},
-		{Method: http.MethodPut, Pattern: "/v1/coordinate/update", Where: httpapi.Leader, Handle: a.handleUpdateCoordinate},
+		{Method: http.MethodPut, Pattern: "/v1/coordinate/update", Where: httpapi.Leader, Handle: a.handleEnqueueCoordinate},
 	}
 	if a.Disabled {
 		for i := range routes {
@@ -91,7 +91,7 @@ func handleDisabled(context.Context, *httpapi.Request) (*httpapi.Response, error
 	return nil, &httpapi.StatusError{Status: http.StatusUnauthorized, Text: failure.TextCoordinatesDisabled}
 }
 
-func (a *coordinateAPI) handleListDatacenters(context.Context, *httpapi.Request) (*httpapi.Response, error) {
+func (a *coordinateAPI) handleListWANCoordinates(context.Context, *httpapi.Request) (*httpapi.Response, error) {
 	list := a.Datacenters()
 	if list == nil {
 		list = []Datacenter{}
@@ -157,7 +157,7 @@ type updateBody struct {
 	Coord      json.RawMessage
 }
 
-func (a *coordinateAPI) handleUpdateCoordinate(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+func (a *coordinateAPI) handleEnqueueCoordinate(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
 	e, err := parseUpdate(r)
 	if err != nil {
 		return nil, err

@@ -46,14 +46,14 @@ type API struct {
 // Routes returns the routes.
 func (a *API) Routes() []httpapi.Route {
 	return []httpapi.Route{
-		{Method: http.MethodGet, Pattern: "/v1/ctl/dns", Where: httpapi.Local, Handle: a.handleQueryDNS},
-		{Method: http.MethodGet, Pattern: "/v1/ctl/dns/hidden", Where: httpapi.Local, Handle: a.handleListHiddenNodes},
+		{Method: http.MethodGet, Pattern: "/v1/ctl/dns", Where: httpapi.Local, Handle: a.handleDNSProbe},
+		{Method: http.MethodGet, Pattern: "/v1/ctl/dns/hidden", Where: httpapi.Local, Handle: a.handleExplainHiddenNodes},
 	}
 }
 
-// handleListHiddenNodes returns, for each ?node= on which the DNS token cannot read ?service=, the reason. It reads no
+// handleExplainHiddenNodes returns, for each ?node= on which the DNS token cannot read ?service=, the reason. It reads no
 // catalog data, so the client needs only read permission for these names; other nodes are omitted.
-func (a *API) handleListHiddenNodes(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+func (a *API) handleExplainHiddenNodes(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
 	client, err := a.Authz.Resolve(ctx, r.Options.Token)
 	if err != nil {
 		return nil, err
@@ -81,9 +81,9 @@ func (a *API) handleListHiddenNodes(ctx context.Context, r *httpapi.Request) (*h
 	return &httpapi.Response{Body: reasons}, nil
 }
 
-// authorizeQuery requires agent:read and, if the server has permissions that the client cannot use itself, read permission
+// authorizeDNSProbe requires agent:read and, if the server has permissions that the client cannot use itself, read permission
 // for all services and nodes.
-func (a *API) authorizeQuery(ctx context.Context, token string) error {
+func (a *API) authorizeDNSProbe(ctx context.Context, token string) error {
 	if err := authz.Require(ctx, a.Authz, token, authz.Agent, a.NodeName, authz.Read); err != nil {
 		return err
 	}
@@ -124,8 +124,8 @@ type record struct {
 // defaultTypes are queried in order until one has an answer, if the client specifies no type.
 var defaultTypes = []uint16{dns.TypeSRV, dns.TypeA, dns.TypeAAAA}
 
-func (a *API) handleQueryDNS(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
-	if err := a.authorizeQuery(ctx, r.Options.Token); err != nil {
+func (a *API) handleDNSProbe(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+	if err := a.authorizeDNSProbe(ctx, r.Options.Token); err != nil {
 		return nil, err
 	}
 	if a.Server == nil {
@@ -147,7 +147,7 @@ func (a *API) handleQueryDNS(ctx context.Context, r *httpapi.Request) (*httpapi.
 	var found *queryResponse
 	for _, t := range types {
 		var err error
-		if found, err = a.runQuery(ctx, name, t, client.Addr().Unmap()); err != nil {
+		if found, err = a.queryLocalDNSServer(ctx, name, t, client.Addr().Unmap()); err != nil {
 			return nil, err
 		}
 		if len(found.Answers) > 0 {
@@ -157,7 +157,7 @@ func (a *API) handleQueryDNS(ctx context.Context, r *httpapi.Request) (*httpapi.
 	return &httpapi.Response{Body: found}, nil
 }
 
-func (a *API) runQuery(ctx context.Context, name string, qtype uint16, client netip.Addr) (*queryResponse, error) {
+func (a *API) queryLocalDNSServer(ctx context.Context, name string, qtype uint16, client netip.Addr) (*queryResponse, error) {
 	m := new(dns.Msg).SetQuestion(dns.Fqdn(name), qtype)
 	m.Id = uint16(rand.Uint32())
 	packet, err := m.Pack()

@@ -78,13 +78,13 @@ type federationAPI struct {
 // New returns the federation endpoint.
 func New(d endpoint.Deps, c Config) endpoint.Endpoint {
 	a := &federationAPI{d, c, client.New(c.API)}
-	return endpoint.Endpoint{Routes: []httpapi.Route{{Method: http.MethodGet, Pattern: Path, Where: httpapi.Server, Handle: a.handleListDatacenters}}}
+	return endpoint.Endpoint{Routes: []httpapi.Route{{Method: http.MethodGet, Pattern: Path, Where: httpapi.Server, Handle: a.handleProbeDatacenters}}}
 }
 
 // requestTimeout is the timeout of the requests to a datacenter.
 const requestTimeout = 3 * time.Second
 
-func (a *federationAPI) handleListDatacenters(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+func (a *federationAPI) handleProbeDatacenters(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
 	if err := authz.Require(ctx, a.Authz, r.Options.Token, authz.Operator, "", authz.Read); err != nil {
 		return nil, err
 	}
@@ -136,7 +136,7 @@ func (a *federationAPI) probeDatacenter(ctx context.Context, name, token string)
 		n := len(checks)
 		d.Failing = &n
 	}
-	d.Replicas = append(a.fetchKVMirrors(ctx, o), a.fetchACLReplication(ctx, o)...)
+	d.Replicas = append(a.fetchKVMirrorStatus(ctx, o), a.fetchACLReplicationStatus(ctx, o)...)
 	return d
 }
 
@@ -150,8 +150,8 @@ func shortErrorReason(err error) string {
 	return health.ShortReason(text)
 }
 
-// fetchKVMirrors returns a datacenter's KV mirrors, or none if its version is too old to report them.
-func (a *federationAPI) fetchKVMirrors(ctx context.Context, o client.Options) []Replica {
+// fetchKVMirrorStatus returns a datacenter's KV mirrors, or none if its version is too old to report them.
+func (a *federationAPI) fetchKVMirrorStatus(ctx context.Context, o client.Options) []Replica {
 	replicas := []Replica{}
 	mirrors, err := a.client.KVMirrors(ctx, o)
 	if err != nil {
@@ -163,8 +163,8 @@ func (a *federationAPI) fetchKVMirrors(ctx context.Context, o client.Options) []
 	return replicas
 }
 
-// fetchACLReplication returns the status of ACL replication from the primary datacenter, if it is enabled.
-func (a *federationAPI) fetchACLReplication(ctx context.Context, o client.Options) []Replica {
+// fetchACLReplicationStatus returns the status of ACL replication from the primary datacenter, if it is enabled.
+func (a *federationAPI) fetchACLReplicationStatus(ctx context.Context, o client.Options) []Replica {
 	var state struct {
 		Enabled, Running                   bool
 		SourceDatacenter, LastErrorMessage string

@@ -74,8 +74,8 @@ func listBySource(ws store.WatchSet, tx *store.Txn, service string) (list []inte
 	return list, res, err
 }
 
-// readRulesForService returns everything needed to authorize traffic to service.
-func (a *intentionAPI) readRulesForService(ctx context.Context, o query.Options, service string) (*intention.Rules, query.Meta, error) {
+// readInboundRules returns everything needed to authorize traffic to service.
+func (a *intentionAPI) readInboundRules(ctx context.Context, o query.Options, service string) (*intention.Rules, query.Meta, error) {
 	rules := &intention.Rules{Allow: a.DefaultAllow, Own: a.ExplicitDefault}
 	meta, err := a.Reader.Read(ctx, o, func(ws store.WatchSet, tx *store.Txn) (res query.Result, err error) {
 		row, mesh, err := configentry.Get(ws, tx, entry.KindMesh, entry.MeshName)
@@ -115,8 +115,8 @@ func requestNormalization(row *configentry.Row) *entry.RequestNormalization {
 	return nil
 }
 
-// handleGetRules serves the intention.Rules of a destination service to other agents.
-func (a *intentionAPI) handleGetRules(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+// handleGetDestinationRules serves the intention.Rules of a destination service to other agents.
+func (a *intentionAPI) handleGetDestinationRules(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
 	service := r.PathValue("service")
 	if err := authz.Require(ctx, a.Authz, r.Options.Token, authz.Service, service, authz.Write); err != nil {
 		return nil, err
@@ -124,7 +124,7 @@ func (a *intentionAPI) handleGetRules(ctx context.Context, r *httpapi.Request) (
 	if err := authz.Require(ctx, a.Authz, r.Options.Token, authz.Intention, service, authz.Read); err != nil {
 		return nil, err
 	}
-	rules, meta, err := a.readRulesForService(ctx, r.Options, service)
+	rules, meta, err := a.readInboundRules(ctx, r.Options, service)
 	return &httpapi.Response{Meta: &meta, Body: rules}, err
 }
 
@@ -140,9 +140,9 @@ type Explanation struct {
 	Permission int `json:",omitempty"`
 }
 
-// handleCheckIntention decides whether a service is allowed to connect to another. With ?path, an extension to the
+// handleCheckTrafficAllowed decides whether a service is allowed to connect to another. With ?path, an extension to the
 // public API, it evaluates an HTTP request.
-func (a *intentionAPI) handleCheckIntention(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+func (a *intentionAPI) handleCheckTrafficAllowed(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
 	source, destination, err := parseSourceAndDestination(r)
 	if err != nil {
 		return nil, err
@@ -159,13 +159,13 @@ func (a *intentionAPI) handleCheckIntention(ctx context.Context, r *httpapi.Requ
 			return nil, err
 		}
 	}
-	rules, meta, err := a.readRulesForService(ctx, r.Options, destination)
+	rules, meta, err := a.readInboundRules(ctx, r.Options, destination)
 	if err != nil {
 		return &httpapi.Response{Meta: &meta}, err
 	}
 	var d intention.Decision
 	if r.Has("path") {
-		q, err := parseRequestToCheck(r)
+		q, err := httpRequestFromQueryParams(r)
 		if err != nil {
 			return nil, err
 		}
@@ -179,8 +179,8 @@ func (a *intentionAPI) handleCheckIntention(ctx context.Context, r *httpapi.Requ
 	return &httpapi.Response{Body: Explanation{d.Allow, rules.Reason(d), d.Problem, d.Intention, d.Permission}}, nil
 }
 
-// parseRequestToCheck returns the HTTP request that a check's query parameters describe.
-func parseRequestToCheck(r *httpapi.Request) (intention.Request, error) {
+// httpRequestFromQueryParams returns the HTTP request that a check's query parameters describe.
+func httpRequestFromQueryParams(r *httpapi.Request) (intention.Request, error) {
 	q := intention.Request{Method: r.Query.Get("method"), Path: r.Query.Get("path"), Header: map[string][]string{}}
 	if q.Method == "" {
 		q.Method = http.MethodGet

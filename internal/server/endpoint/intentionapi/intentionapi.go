@@ -68,19 +68,19 @@ func (a *intentionAPI) routes() (routes []httpapi.Route) {
 	}
 	const exact, byID = Path + "/exact", Path + "/{id}"
 	add(http.MethodGet, Path, httpapi.Server, a.handleListIntentions)
-	add(http.MethodPost, Path, httpapi.Leader, a.handleCreateIntention)
+	add(http.MethodPost, Path, httpapi.Leader, a.handleCreateLegacyIntention)
 	add(http.MethodGet, exact, httpapi.Server, a.handleGetIntention)
 	add(http.MethodPut, exact, httpapi.Leader, a.handlePutIntention)
 	add(http.MethodDelete, exact, httpapi.Leader, a.handleDeleteIntention)
 	add(http.MethodGet, byID, httpapi.Server, a.handleGetIntentionByID)
 	add(http.MethodPut, byID, httpapi.Leader, a.handleUpdateIntentionByID)
 	add(http.MethodDelete, byID, httpapi.Leader, a.handleDeleteIntentionByID)
-	add(http.MethodGet, Path+"/check", httpapi.Server, a.handleCheckIntention)
+	add(http.MethodGet, Path+"/check", httpapi.Server, a.handleCheckTrafficAllowed)
 	add(http.MethodGet, Path+"/match", httpapi.Server, a.handleMatchIntentions)
 	match := &routes[len(routes)-1]
 	match.Consistency, match.Cacheable = true, true
-	add(http.MethodGet, intention.RulesPath+"{service}", httpapi.Server, a.handleGetRules)
-	add(http.MethodGet, intention.CallablePath+"{service}", httpapi.Server, a.handleListUpstreams)
+	add(http.MethodGet, intention.RulesPath+"{service}", httpapi.Server, a.handleGetDestinationRules)
+	add(http.MethodGet, intention.CallablePath+"{service}", httpapi.Server, a.handleListAllowedUpstreams)
 	add(http.MethodPost, "/v1/agent/connect/authorize", httpapi.Local, a.handleAuthorizeConnection)
 	return routes
 }

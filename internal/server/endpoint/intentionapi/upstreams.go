@@ -24,8 +24,8 @@ type allowedUpstreams struct {
 	Destinations map[string]*entry.Destination `json:",omitempty"`
 }
 
-// handleListUpstreams returns the services that a service is allowed to connect to.
-func (a *intentionAPI) handleListUpstreams(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+// handleListAllowedUpstreams returns the services that a service is allowed to connect to.
+func (a *intentionAPI) handleListAllowedUpstreams(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
 	source := r.PathValue("service")
 	if err := authz.Require(ctx, a.Authz, r.Options.Token, authz.Service, source, authz.Write); err != nil {
 		return nil, err
@@ -46,7 +46,7 @@ func (a *intentionAPI) handleListUpstreams(ctx context.Context, r *httpapi.Reque
 			return vipRes, err
 		}
 		external, defaults, err := listExternalDestinations(ws, tx)
-		isAllowed := newUpstreamPredicate(list, source, a.DefaultAllow)
+		isAllowed := newCanConnectPredicate(list, source, a.DefaultAllow)
 		for _, row := range rows {
 			if !isAllowed(row.Service) || !r.Visible(auth.Allow(authz.Service, row.Service, authz.Read)) {
 				continue
@@ -79,9 +79,9 @@ func listExternalDestinations(ws store.WatchSet, tx *store.Txn) (map[string]*ent
 	return all, configentry.KindIndex(tx, entry.KindServiceDefaults), err
 }
 
-// newUpstreamPredicate returns a function that reports whether source is allowed to connect to a service. defaultAllow
+// newCanConnectPredicate returns a function that reports whether source is allowed to connect to a service. defaultAllow
 // applies if no intention matches.
-func newUpstreamPredicate(all []intention.Intention, source string, defaultAllow bool) func(service string) bool {
+func newCanConnectPredicate(all []intention.Intention, source string, defaultAllow bool) func(service string) bool {
 	// For each destination, the intention with the highest precedence wins. An exact destination takes precedence over
 	// the wildcard.
 	deciding := map[string]*intention.Intention{}

@@ -117,8 +117,8 @@ func clearLegacyFields(e *entry.ServiceIntentions) {
 	}
 }
 
-// writeResultResponse returns the response to a write.
-func writeResultResponse(err error) (*httpapi.Response, error) {
+// trueOrErrorResponse returns the response to a write.
+func trueOrErrorResponse(err error) (*httpapi.Response, error) {
 	return &httpapi.Response{Body: true}, err
 }
 
@@ -140,7 +140,7 @@ func (a *intentionAPI) handlePutIntention(ctx context.Context, r *httpapi.Reques
 	s := &entry.Source{
 		Name: source, Type: b.SourceType, Action: b.Action, Permissions: b.Permissions, Description: b.Description,
 	}
-	return writeResultResponse(a.editIntentions(ctx, r.Options.Token, destination, func(e *entry.ServiceIntentions) error {
+	return trueOrErrorResponse(a.editIntentions(ctx, r.Options.Token, destination, func(e *entry.ServiceIntentions) error {
 		clearLegacyFields(e)
 		if at := indexOfSource(e, source); at >= 0 {
 			e.Sources[at] = s
@@ -164,7 +164,7 @@ func (a *intentionAPI) handleDeleteIntention(ctx context.Context, r *httpapi.Req
 	if err := authz.Require(ctx, a.Authz, r.Options.Token, authz.Intention, destination, authz.Write); err != nil {
 		return nil, err
 	}
-	return writeResultResponse(a.editIntentions(ctx, r.Options.Token, destination, func(e *entry.ServiceIntentions) error {
+	return trueOrErrorResponse(a.editIntentions(ctx, r.Options.Token, destination, func(e *entry.ServiceIntentions) error {
 		if at := indexOfSource(e, source); at >= 0 {
 			clearLegacyFields(e)
 			e.Sources = slices.Delete(e.Sources, at, at+1)
@@ -175,7 +175,7 @@ func (a *intentionAPI) handleDeleteIntention(ctx context.Context, r *httpapi.Req
 
 // The routes below identify an intention by its ID.
 
-func (a *intentionAPI) handleCreateIntention(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+func (a *intentionAPI) handleCreateLegacyIntention(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
 	b, err := decodeIntentionBody(r)
 	if err != nil {
 		return nil, err
@@ -245,10 +245,10 @@ func (b *intentionBody) toLegacySource(id string, created, updated time.Time) *e
 	}
 }
 
-func parsePathID(r *httpapi.Request, kind failure.Kind, operation string) (string, error) {
+func parsePathID(r *httpapi.Request, errKind failure.Kind, errPrefix string) (string, error) {
 	id := r.PathValue("id")
 	if len(id) != 36 {
-		return "", failure.New(kind, operation+"failed config entry lookup: index error: UUID must be 36 characters")
+		return "", failure.New(errKind, errPrefix+"failed config entry lookup: index error: UUID must be 36 characters")
 	}
 	return strings.ToLower(id), nil
 }
@@ -334,7 +334,7 @@ func (a *intentionAPI) handleDeleteIntentionByID(ctx context.Context, r *httpapi
 	if err != nil {
 		return nil, err
 	}
-	return writeResultResponse(a.editIntentions(ctx, r.Options.Token, old.DestinationName, func(e *entry.ServiceIntentions) error {
+	return trueOrErrorResponse(a.editIntentions(ctx, r.Options.Token, old.DestinationName, func(e *entry.ServiceIntentions) error {
 		e.Sources = slices.DeleteFunc(e.Sources, func(s *entry.Source) bool { return s.LegacyID == id })
 		return nil
 	}))

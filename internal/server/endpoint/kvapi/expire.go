@@ -20,9 +20,9 @@ const (
 	maxTTL = 10 * 365 * 24 * time.Hour
 )
 
-// parseExpiry returns the time at which a written key expires: now plus the ttl parameter, rounded up so that the key
+// expiryMillisFromTTLParam returns the time at which a written key expires: now plus the ttl parameter, rounded up so that the key
 // never expires early. It returns 0 without the parameter.
-func parseExpiry(r *httpapi.Request) (int64, error) {
+func expiryMillisFromTTLParam(r *httpapi.Request) (int64, error) {
 	if !r.Has("ttl") {
 		return 0, nil
 	}
@@ -82,9 +82,9 @@ func (x *expiryQueue) setDeadlineLocked(e *kv.Entry) {
 	x.keys.Set(e.Key, time.UnixMilli(e.Expires), e.ModifyIndex)
 }
 
-// loadKeys adds all keys with a TTL to the queue. It can be slow and must not delay commits. Keys that were changed or
+// loadExpiringKeys adds all keys with a TTL to the queue. It can be slow and must not delay commits. Keys that were changed or
 // deleted in the meantime may stay in the queue; deleting them is then a no-op.
-func (x *expiryQueue) loadKeys(ctx context.Context, tx *store.Txn) error {
+func (x *expiryQueue) loadExpiringKeys(ctx context.Context, tx *store.Txn) error {
 	all, err := kv.ListExpiring(ctx, tx)
 	if err != nil {
 		return err
@@ -99,8 +99,8 @@ func (x *expiryQueue) loadKeys(ctx context.Context, tx *store.Txn) error {
 	return nil
 }
 
-// nextExpiredBatch returns as many expired keys as fit into one log entry, and the time until the next expiry.
-func (x *expiryQueue) nextExpiredBatch(now time.Time) (keys []kv.ExpiredKey, next time.Duration) {
+// claimExpiredBatch returns as many expired keys as fit into one log entry, and the time until the next expiry.
+func (x *expiryQueue) claimExpiredBatch(now time.Time) (keys []kv.ExpiredKey, untilNext time.Duration) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	for bytes := 0; !batch.LogEntryLimit().Reached(len(keys), bytes); {
@@ -112,11 +112,11 @@ func (x *expiryQueue) nextExpiredBatch(now time.Time) (keys []kv.ExpiredKey, nex
 		keys = append(keys, kv.ExpiredKey{Key: key, Index: index})
 		bytes += len(key)
 	}
-	next = time.Hour
+	untilNext = time.Hour
 	if at, ok := x.keys.Next(); ok {
-		next = min(expiryCheckInterval, at.Sub(now))
+		untilNext = min(expiryCheckInterval, at.Sub(now))
 	}
-	return keys, next
+	return keys, untilNext
 }
 
 // removeDeleted removes deleted keys from the queue, including those that were deleted before they were added.
@@ -135,7 +135,7 @@ func (a *kvAPI) runKeyExpiry(ctx context.Context) error {
 	x := &expiryQueue{wake: make(chan struct{}, 1)}
 	tx, stop := a.DB.Subscribe(x.onCommit)
 	defer stop()
-	if err := x.loadKeys(ctx, tx); err != nil {
+	if err := x.loadExpiringKeys(ctx, tx); err != nil {
 		return nil // ctx is done
 	}
 	timer := time.NewTimer(0)
@@ -148,7 +148,7 @@ func (a *kvAPI) runKeyExpiry(ctx context.Context) error {
 			return nil
 		}
 		now := time.Now()
-		keys, next := x.nextExpiredBatch(now)
+		keys, next := x.claimExpiredBatch(now)
 		if len(keys) > 0 {
 			deleted, err := a.Applier.Apply(ctx, kv.TypeExpiry, &kv.Expiry{Now: now.UnixMilli(), Keys: keys})
 			switch {

@@ -38,7 +38,7 @@ func newKeyVersion(v *kv.Version) keyVersion {
 // handleGetHistory returns the retained versions of a key, newest first.
 func (a *kvAPI) handleGetHistory(ctx context.Context, r *httpapi.Request, key string) (*httpapi.Response, error) {
 	var all []*kv.Version
-	resp, err := a.readKeyHistory(ctx, r, key, func(tx *store.Txn) (err error) {
+	resp, err := a.runAuthorizedKeyQuery(ctx, r, key, func(tx *store.Txn) (err error) {
 		all, err = kv.History(tx, key)
 		return err
 	})
@@ -72,7 +72,7 @@ func (a *kvAPI) handleListDeletedKeys(ctx context.Context, r *httpapi.Request, p
 	if err != nil {
 		return nil, err
 	}
-	prefix, visible, err := a.authorizeList(r, auth, prefix)
+	prefix, visible, err := a.authorizeListAndBuildFilter(r, auth, prefix)
 	if err != nil {
 		return nil, err
 	}
@@ -102,7 +102,7 @@ func (a *kvAPI) handleGetKeyAtIndex(ctx context.Context, r *httpapi.Request, key
 		return nil, err
 	}
 	var v *kv.Version
-	resp, err := a.readKeyHistory(ctx, r, key, func(tx *store.Txn) (err error) {
+	resp, err := a.runAuthorizedKeyQuery(ctx, r, key, func(tx *store.Txn) (err error) {
 		v, err = kv.VersionAt(tx, key, index)
 		return err
 	})
@@ -121,8 +121,8 @@ func (a *kvAPI) handleGetKeyAtIndex(ctx context.Context, r *httpapi.Request, key
 	return resp, nil
 }
 
-// readKeyHistory checks the permission to read key and calls read in a blocking query on that key.
-func (a *kvAPI) readKeyHistory(ctx context.Context, r *httpapi.Request, key string, read func(*store.Txn) error) (*httpapi.Response, error) {
+// runAuthorizedKeyQuery checks the permission to read key and calls read in a blocking query on that key.
+func (a *kvAPI) runAuthorizedKeyQuery(ctx context.Context, r *httpapi.Request, key string, read func(*store.Txn) error) (*httpapi.Response, error) {
 	if key == "" {
 		return nil, errMissingKey
 	}

@@ -17,10 +17,10 @@ import (
 // followed by the host name, a dot and a UUID.
 const invitationPrefix = "ctl/invitations/"
 
-// handleAcceptInvitation returns the value of an invitation's key, and empties the key until it expires. Only one
+// handleRedeemInvitation returns the value of an invitation's key, and empties the key until it expires. Only one
 // request gets the value: if another client has used the invitation, the host cannot join, and the operator notices.
 // The request needs no token, because only the invitation contains the UUID.
-func (a *kvAPI) handleAcceptInvitation(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+func (a *kvAPI) handleRedeemInvitation(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
 	key := invitationPrefix + r.PathValue("id")
 	var e *kv.Entry
 	if _, id, _ := strings.Cut(key, "."); uuid.Validate(id) == nil { // other keys have names that can be guessed

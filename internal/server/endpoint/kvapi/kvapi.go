@@ -57,20 +57,20 @@ func New(d endpoint.Deps, c Config) endpoint.Endpoint {
 func (a *kvAPI) routes() []httpapi.Route {
 	const pattern = "/v1/kv/{key...}"
 	return []httpapi.Route{
-		{Method: http.MethodGet, Pattern: pattern, Where: httpapi.Server, Handle: a.handleGetKey},
+		{Method: http.MethodGet, Pattern: pattern, Where: httpapi.Server, Handle: a.handleGetOrListKeys},
 		{
 			Method: http.MethodPut, Pattern: pattern, Where: httpapi.Leader, Handle: a.handlePutKey, Permissions: authz.PermissionsFor(authz.Write, authz.Key),
 			RawBody: true, MaxBody: a.MaxValueBytes, MaxBodyKey: "limits.kv_max_value_size",
 		},
 		{Method: http.MethodDelete, Pattern: pattern, Where: httpapi.Leader, Handle: a.handleDeleteKey},
 		{Method: http.MethodPost, Pattern: "/v1/ctl/kv-purge/{key...}", Where: httpapi.Leader, Handle: a.handlePurgeHistory},
-		{Method: http.MethodPost, Pattern: "/v1/ctl/invitation/{id}", Where: httpapi.Leader, Handle: a.handleAcceptInvitation, Public: true},
+		{Method: http.MethodPost, Pattern: "/v1/ctl/invitation/{id}", Where: httpapi.Leader, Handle: a.handleRedeemInvitation, Public: true},
 	}
 }
 
 var errMissingKey = failure.New(failure.BadRequest, failure.TextMissingKey)
 
-func (a *kvAPI) handleGetKey(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+func (a *kvAPI) handleGetOrListKeys(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
 	key := r.PathValue("key")
 	switch {
 	case r.Has("history"):
@@ -80,7 +80,7 @@ func (a *kvAPI) handleGetKey(ctx context.Context, r *httpapi.Request) (*httpapi.
 	case r.Has("at"):
 		return a.handleGetKeyAtIndex(ctx, r, key)
 	case r.Has("since") && (r.Has("keys") || r.Has("recurse")):
-		return a.handleListChangedSince(ctx, r, key)
+		return a.handleListWrittenSince(ctx, r, key)
 	case r.Has("limit") && (r.Has("keys") || r.Has("recurse")):
 		return a.handleListPage(ctx, r, key)
 	case r.Has("keys"):
@@ -125,7 +125,7 @@ func (a *kvAPI) handleListEntries(ctx context.Context, r *httpapi.Request, prefi
 	if err != nil {
 		return nil, err
 	}
-	prefix, visible, err := a.authorizeList(r, auth, prefix)
+	prefix, visible, err := a.authorizeListAndBuildFilter(r, auth, prefix)
 	if err != nil {
 		return nil, err
 	}
@@ -149,11 +149,11 @@ func (a *kvAPI) handleListKeys(ctx context.Context, r *httpapi.Request, prefix s
 	if err != nil {
 		return nil, err
 	}
-	prefix, visible, err := a.authorizeList(r, auth, prefix)
+	prefix, visible, err := a.authorizeListAndBuildFilter(r, auth, prefix)
 	if err != nil {
 		return nil, err
 	}
-	separator := separatorParam(r)
+	separator := keySeparatorParam(r)
 	var keys []string
 	q := listQuery{prefix: prefix, keys: true, separator: separator}
 	return a.serveCachedList(ctx, r, q, visible == nil, func(ws store.WatchSet, tx *store.Txn) (res query.Result, err error) {
@@ -170,7 +170,7 @@ func (a *kvAPI) handleListKeys(ctx context.Context, r *httpapi.Request, prefix s
 	})
 }
 
-func separatorParam(r *httpapi.Request) string {
+func keySeparatorParam(r *httpapi.Request) string {
 	if separator := r.Query.Get("separator"); separator != "" {
 		return separator
 	}
@@ -196,7 +196,7 @@ func (a *kvAPI) handlePutKey(ctx context.Context, r *httpapi.Request) (*httpapi.
 	if c.Flags, err = parseUintParam(r, "flags"); err != nil {
 		return nil, err
 	}
-	if c.Expires, err = parseExpiry(r); err != nil {
+	if c.Expires, err = expiryMillisFromTTLParam(r); err != nil {
 		return nil, err
 	}
 	switch {
@@ -206,14 +206,14 @@ func (a *kvAPI) handlePutKey(ctx context.Context, r *httpapi.Request) (*httpapi.
 			return nil, err
 		}
 	case r.Has("acquire"):
-		return a.applyLock(ctx, &session.Lock{Op: session.Acquire, Session: r.Query.Get("acquire"), Key: key, Value: c.Value, Flags: c.Flags})
+		return a.applyLockOrUnlock(ctx, &session.Lock{Op: session.Acquire, Session: r.Query.Get("acquire"), Key: key, Value: c.Value, Flags: c.Flags})
 	case r.Has("release"):
-		return a.applyLock(ctx, &session.Lock{Op: session.Unlock, Session: r.Query.Get("release"), Key: key, Value: c.Value, Flags: c.Flags})
+		return a.applyLockOrUnlock(ctx, &session.Lock{Op: session.Unlock, Session: r.Query.Get("release"), Key: key, Value: c.Value, Flags: c.Flags})
 	}
 	return a.applyChange(ctx, &c)
 }
 
-func (a *kvAPI) applyLock(ctx context.Context, l *session.Lock) (*httpapi.Response, error) {
+func (a *kvAPI) applyLockOrUnlock(ctx context.Context, l *session.Lock) (*httpapi.Response, error) {
 	l.Time = time.Now().Unix()
 	v, err := a.Applier.Apply(ctx, session.TypeLock, l)
 	switch {

@@ -31,9 +31,9 @@ func (a *kvAPI) handleListPage(ctx context.Context, r *httpapi.Request, prefix s
 	}
 	keysOnly, separator := r.Has("keys"), ""
 	if keysOnly {
-		separator = separatorParam(r)
+		separator = keySeparatorParam(r)
 	}
-	prefix, visible, err := a.authorizeList(r, auth, prefix)
+	prefix, visible, err := a.authorizeListAndBuildFilter(r, auth, prefix)
 	if err != nil {
 		return nil, err
 	}
@@ -47,7 +47,7 @@ func (a *kvAPI) handleListPage(ctx context.Context, r *httpapi.Request, prefix s
 	if err != nil {
 		return resp, err
 	}
-	writePage(resp, page, more, keysOnly)
+	setPageResponse(resp, page, more, keysOnly)
 	return resp, nil
 }
 
@@ -59,8 +59,8 @@ func parseLimitParam(r *httpapi.Request) (int, error) {
 	return limit, nil
 }
 
-// writePage sets the body to the entries of a page, or to their names, and the header for the next page.
-func writePage(resp *httpapi.Response, page []*kv.Entry, more, keysOnly bool) {
+// setPageResponse sets the body to the entries of a page, or to their names, and the header for the next page.
+func setPageResponse(resp *httpapi.Response, page []*kv.Entry, more, keysOnly bool) {
 	if more {
 		resp.Header = http.Header{api.NextHeader: {url.QueryEscape(page[len(page)-1].Key)}}
 	}
@@ -77,10 +77,10 @@ func writePage(resp *httpapi.Response, page []*kv.Entry, more, keysOnly bool) {
 	resp.Append = func(dst []byte) []byte { return jsonutil.AppendStrings(dst, keys) }
 }
 
-// handleListChangedSince serves a list request with "since": the keys written after that index, for a client that
+// handleListWrittenSince serves a list request with "since": the keys written after that index, for a client that
 // already has the others. Such a client deletes the keys that are missing, so a token that cannot read all keys is
 // denied.
-func (a *kvAPI) handleListChangedSince(ctx context.Context, r *httpapi.Request, prefix string) (*httpapi.Response, error) {
+func (a *kvAPI) handleListWrittenSince(ctx context.Context, r *httpapi.Request, prefix string) (*httpapi.Response, error) {
 	since, err := parseUintParam(r, "since")
 	if err != nil {
 		return nil, err
@@ -103,7 +103,7 @@ func (a *kvAPI) handleListChangedSince(ctx context.Context, r *httpapi.Request, 
 	if err != nil {
 		return resp, err
 	}
-	writePage(resp, c.Entries, c.More, r.Has("keys"))
+	setPageResponse(resp, c.Entries, c.More, r.Has("keys"))
 	if resp.Header == nil {
 		resp.Header = http.Header{}
 	}
@@ -115,9 +115,9 @@ func (a *kvAPI) handleListChangedSince(ctx context.Context, r *httpapi.Request, 
 // no key is shown.
 const hiddenPrefix = "\x00"
 
-// authorizeList returns the prefix to list and a filter for the keys that the token is allowed to read; the filter is
+// authorizeListAndBuildFilter returns the prefix to list and a filter for the keys that the token is allowed to read; the filter is
 // nil if it can read all of them. It fails if listing itself is denied.
-func (a *kvAPI) authorizeList(r *httpapi.Request, auth authz.Authorizer, prefix string) (string, func(key string) bool, error) {
+func (a *kvAPI) authorizeListAndBuildFilter(r *httpapi.Request, auth authz.Authorizer, prefix string) (string, func(key string) bool, error) {
 	switch {
 	case a.ListPolicy && !auth.Allow(authz.Key, prefix, authz.List):
 		return "", nil, authz.DeniedError(auth, authz.Key, prefix, authz.List)

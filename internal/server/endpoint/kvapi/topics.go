@@ -32,7 +32,7 @@ func parseTopic(name string, access authz.Access) (stream.Topic, bool, error) {
 	case kind == "kv":
 		return newPrefixTopic(name, arg, access), true, nil
 	case kind == "level":
-		return newLevelTopic(name, arg, access), true, nil
+		return newDirectChildrenTopic(name, arg, access), true, nil
 	case kind == "key" && arg == "":
 		return stream.Topic{}, true, failure.Newf(failure.BadRequest, "topic %q: the name after the colon is missing", name)
 	case kind == "key":
@@ -109,20 +109,20 @@ func newPrefixTopic(topic, prefix string, access authz.Access) stream.Topic {
 	}
 }
 
-func newKeyTopic(topic, name string) stream.Topic {
+func newKeyTopic(topic, watchedKey string) stream.Topic {
 	return stream.Topic{
 		Name: topic,
 		AffectedKeys: func(_ *store.Txn, c store.Change, add func(string)) error {
 			forEachChangedEntry(c, func(e *kv.Entry) {
-				if e.Key == name {
-					add(name)
+				if e.Key == watchedKey {
+					add(watchedKey)
 				}
 			})
 			return nil
 		},
 		Row: func(tx *store.Txn, key string) (stream.Row, bool, error) { return readKeyRow(tx, key, authz.Read) },
 		ForEachRow: func(_ context.Context, tx *store.Txn, visit func(stream.Row) error) error {
-			row, ok, err := readKeyRow(tx, name, authz.Read)
+			row, ok, err := readKeyRow(tx, watchedKey, authz.Read)
 			if err != nil || !ok {
 				return err
 			}
@@ -138,8 +138,8 @@ type levelRow struct {
 	Dir bool
 }
 
-// newLevelTopic returns the topic of the names directly below a prefix.
-func newLevelTopic(topic, prefix string, access authz.Access) stream.Topic {
+// newDirectChildrenTopic returns the topic of the names directly below a prefix.
+func newDirectChildrenTopic(topic, prefix string, access authz.Access) stream.Topic {
 	rowOf := func(child string) stream.Row {
 		r := levelRow{Key: child, Dir: strings.HasSuffix(child, separator)}
 		row := stream.Row{Key: child, Value: r, Same: r, Guard: keyGuard{child, access}}

@@ -83,7 +83,7 @@ func (t *guardedTransport) Do(ctx context.Context, method, path string, query ur
 	if datacenter == "" {
 		return t.next.Do(ctx, method, path, query, body)
 	}
-	query, err := t.guard.withPrecondition(datacenter, method, query)
+	query, err := t.guard.withLineagePrecondition(datacenter, method, query)
 	if err != nil {
 		return 0, nil, nil, err
 	}
@@ -91,7 +91,7 @@ func (t *guardedTransport) Do(ctx context.Context, method, path string, query ur
 	if err != nil {
 		return 0, nil, nil, err
 	}
-	newer, err := t.guard.verifyResponse(datacenter, status, header)
+	newer, err := t.guard.verifyResponseLineage(datacenter, status, header)
 	if err == nil && newer != nil && t.storesPins {
 		err = t.guard.storePin(ctx, &lineage.Change{Pin: *newer})
 	}
@@ -110,20 +110,20 @@ func (g *Guard) Forward(ctx context.Context, datacenter string, req httpapi.Wire
 		return nil, failure.Wrap(failure.BadRequest, err)
 	}
 	query.Set("dc", datacenter)
-	if query, err = g.withPrecondition(datacenter, req.Method, query); err != nil {
+	if query, err = g.withLineagePrecondition(datacenter, req.Method, query); err != nil {
 		return nil, err
 	}
 	req.RawQuery = query.Encode()
 	resp := do(ctx, &req)
-	if _, err := g.verifyResponse(datacenter, resp.Status, resp.ParseHeader()); err != nil {
+	if _, err := g.verifyResponseLineage(datacenter, resp.Status, resp.ParseHeader()); err != nil {
 		return nil, err
 	}
 	return resp, nil
 }
 
-// withPrecondition returns a copy of query that only the pinned cluster serves. Older versions ignore the precondition, so
+// withLineagePrecondition returns a copy of query that only the pinned cluster serves. Older versions ignore the precondition, so
 // it fails for a write to a datacenter that is known to be a foreign cluster of such a version.
-func (g *Guard) withPrecondition(datacenter, method string, query url.Values) (url.Values, error) {
+func (g *Guard) withLineagePrecondition(datacenter, method string, query url.Values) (url.Values, error) {
 	for _, f := range g.ForeignClusters() {
 		if f.Datacenter == datacenter && f.Found == "" && method != http.MethodGet {
 			return nil, failure.Wrap(failure.Conflict, &f)
@@ -138,9 +138,9 @@ func (g *Guard) withPrecondition(datacenter, method string, query url.Values) (u
 	return query, nil
 }
 
-// verifyResponse fails if a response comes from a foreign cluster. Otherwise it returns the pin to store, or nil if there is nothing
+// verifyResponseLineage fails if a response comes from a foreign cluster. Otherwise it returns the pin to store, or nil if there is nothing
 // to store. It reads the pin again, because that may have changed during a blocking query.
-func (g *Guard) verifyResponse(datacenter string, status int, header http.Header) (*lineage.Pin, error) {
+func (g *Guard) verifyResponseLineage(datacenter string, status int, header http.Header) (*lineage.Pin, error) {
 	pin, stored, err := g.lookupPin(datacenter)
 	if err != nil {
 		return nil, err
@@ -153,9 +153,9 @@ func (g *Guard) verifyResponse(datacenter string, status int, header http.Header
 	case anonymous && !pin.Strict:
 		return nil, nil // a server that has not been upgraded yet
 	case !lineage.Matches(pin.Lineage, got.Lineage):
-		return nil, g.recordForeign(pin, got)
+		return nil, g.recordForeignCluster(pin, got)
 	}
-	g.clearForeign(datacenter)
+	g.clearForeignCluster(datacenter)
 	if stored && got.Strict == pin.Strict && slices.Equal(got.Lineage, pin.Lineage) {
 		return nil, nil
 	}
@@ -205,9 +205,9 @@ func (g *Guard) storePin(ctx context.Context, c *lineage.Change) error {
 	return nil
 }
 
-// recordForeign records that the cluster got has responded instead of pin, and returns the error. It logs each cluster once.
-func (g *Guard) recordForeign(pin, got lineage.Pin) error {
-	e := api.ForeignError{Datacenter: got.Datacenter, Pinned: clusterID(pin), Found: clusterID(got)}
+// recordForeignCluster records that the cluster got has responded instead of pin, and returns the error. It logs each cluster once.
+func (g *Guard) recordForeignCluster(pin, got lineage.Pin) error {
+	e := api.ForeignError{Datacenter: got.Datacenter, Pinned: pinnedClusterID(pin), Found: pinnedClusterID(got)}
 	if g.cfg.DB != nil {
 		e.Command = "ctl operator replication accept -datacenter " + g.cfg.Datacenter + " " + e.Datacenter
 	}
@@ -221,7 +221,7 @@ func (g *Guard) recordForeign(pin, got lineage.Pin) error {
 	return failure.Wrap(failure.Conflict, &e)
 }
 
-func (g *Guard) clearForeign(datacenter string) {
+func (g *Guard) clearForeignCluster(datacenter string) {
 	g.mu.Lock()
 	_, was := g.foreign[datacenter]
 	delete(g.foreign, datacenter)
@@ -245,8 +245,8 @@ func (g *Guard) ForeignClusters() []api.ForeignError {
 	return list
 }
 
-// clusterID returns the ID of the pinned cluster, or "".
-func clusterID(pin lineage.Pin) string {
+// pinnedClusterID returns the ID of the pinned cluster, or "".
+func pinnedClusterID(pin lineage.Pin) string {
 	if len(pin.Lineage) == 0 {
 		return ""
 	}

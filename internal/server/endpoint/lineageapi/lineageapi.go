@@ -83,27 +83,27 @@ type lineageAPI struct {
 func New(d endpoint.Deps, c Config) endpoint.Endpoint {
 	a := &lineageAPI{d, c, client.New(c.API)}
 	return endpoint.Endpoint{Routes: []httpapi.Route{
-		{Method: http.MethodGet, Pattern: "/v1/ctl/replication/suspended", Where: httpapi.Leader, Handle: a.handleListSuspended, Public: true},
-		{Method: http.MethodPut, Pattern: "/v1/ctl/replication/accept/{name}", Where: httpapi.Leader, Handle: a.handleAcceptCluster},
+		{Method: http.MethodGet, Pattern: "/v1/ctl/replication/suspended", Where: httpapi.Leader, Handle: a.handleListSuspendedSources, Public: true},
+		{Method: http.MethodPut, Pattern: "/v1/ctl/replication/accept/{name}", Where: httpapi.Leader, Handle: a.handleRepinSourceCluster},
 	}}
 }
 
-// handleListSuspended lists the sources that are foreign clusters. Like /v1/acl/replication, it needs no token: in this situation there
+// handleListSuspendedSources lists the sources that are foreign clusters. Like /v1/acl/replication, it needs no token: in this situation there
 // may be no token that can be resolved.
-func (a *lineageAPI) handleListSuspended(context.Context, *httpapi.Request) (*httpapi.Response, error) {
+func (a *lineageAPI) handleListSuspendedSources(context.Context, *httpapi.Request) (*httpapi.Response, error) {
 	return &httpapi.Response{Body: a.Guard.ForeignClusters()}, nil
 }
 
-// acceptResponse is the response of handleAcceptCluster.
+// acceptResponse is the response of handleRepinSourceCluster.
 type acceptResponse struct {
 	// Cluster is the ID of the cluster that is replicated from now on; empty if its version does not report it.
 	Cluster string
 }
 
-// handleAcceptCluster pins the cluster that currently serves the datacenter in the path.
-func (a *lineageAPI) handleAcceptCluster(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+// handleRepinSourceCluster pins the cluster that currently serves the datacenter in the path.
+func (a *lineageAPI) handleRepinSourceCluster(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
 	datacenter := strings.ToLower(r.PathValue("name"))
-	if err := a.authorizeAccept(ctx, r.Options.Token, datacenter); err != nil {
+	if err := a.authorizeRepin(ctx, r.Options.Token, datacenter); err != nil {
 		return nil, err
 	}
 	if datacenter == "" || strings.EqualFold(datacenter, a.Datacenter) {
@@ -119,9 +119,9 @@ func (a *lineageAPI) handleAcceptCluster(ctx context.Context, r *httpapi.Request
 	if err := a.Guard.storePin(ctx, &lineage.Change{Pin: pin, Accept: true}); err != nil {
 		return nil, err
 	}
-	a.Logger.Warn("an operator has accepted a cluster as the source of replication", "source", datacenter, "cluster", clusterID(pin))
-	a.Guard.clearForeign(datacenter)
-	return &httpapi.Response{Body: acceptResponse{clusterID(pin)}}, nil
+	a.Logger.Warn("an operator has accepted a cluster as the source of replication", "source", datacenter, "cluster", pinnedClusterID(pin))
+	a.Guard.clearForeignCluster(datacenter)
+	return &httpapi.Response{Body: acceptResponse{pinnedClusterID(pin)}}, nil
 }
 
 // permission is an element of the request and the response of /v1/internal/acl/authorize.
@@ -131,12 +131,12 @@ type permission struct {
 	Allow    bool
 }
 
-// authorizeAccept requires acl:write and operator:write, because an accepted primary datacenter replaces all ACLs and
+// authorizeRepin requires acl:write and operator:write, because an accepted primary datacenter replaces all ACLs and
 // the CA.
 //
 // A datacenter without token replication cannot resolve any token while its primary is foreign. Only the primary can
 // resolve its tokens, so the cluster that is being accepted decides.
-func (a *lineageAPI) authorizeAccept(ctx context.Context, token, datacenter string) error {
+func (a *lineageAPI) authorizeRepin(ctx context.Context, token, datacenter string) error {
 	denied := authz.Require(ctx, a.Authz, token, authz.ACL, "", authz.Write)
 	if denied == nil {
 		denied = authz.Require(ctx, a.Authz, token, authz.Operator, "", authz.Write)

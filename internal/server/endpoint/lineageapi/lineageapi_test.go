@@ -156,7 +156,7 @@ func TestAcceptNeedsACLAndOperatorWrite(t *testing.T) {
 			Config: Config{ResolvesInPrimary: func(token string) bool { return token == "remote" }},
 			client: client.New(&fakeSource{status: 200, body: c.primarySays}),
 		}
-		if err := a.authorizeAccept(t.Context(), c.token, c.datacenter); (err == nil) != c.allowed {
+		if err := a.authorizeRepin(t.Context(), c.token, c.datacenter); (err == nil) != c.allowed {
 			t.Errorf("%s: got %v, want allowed = %t", c.rule, err, c.allowed)
 		}
 	}

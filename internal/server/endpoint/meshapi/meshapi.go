@@ -38,7 +38,7 @@ func New(d endpoint.Deps) endpoint.Endpoint {
 				Method: http.MethodGet, Pattern: "/v1/catalog/gateway-services/{gateway}", Where: httpapi.Server,
 				Consistency: true, Discovery: true, Cacheable: true, Handle: a.handleListGatewayServices,
 			},
-			{Method: http.MethodGet, Pattern: "/v1/ctl/proxy-defaults", Where: httpapi.Server, Handle: a.handleGetProxyDefaults},
+			{Method: http.MethodGet, Pattern: "/v1/ctl/proxy-defaults", Where: httpapi.Server, Handle: a.handleGetDefaultsEntries},
 			{Method: http.MethodGet, Pattern: "/v1/ctl/virtual-ip/{service}", Where: httpapi.Server, Consistency: true, Discovery: true, Handle: a.handleGetVirtualIPs},
 			{Method: http.MethodPut, Pattern: "/v1/internal/service-virtual-ip", Where: httpapi.Leader, Handle: a.handleReplaceManualVIPs},
 		},
@@ -96,9 +96,9 @@ func (a *meshAPI) handleListGatewayServices(ctx context.Context, r *httpapi.Requ
 	return &httpapi.Response{Meta: &meta, Body: body}, err
 }
 
-// handleGetProxyDefaults returns the configuration entries with the defaults for an agent's proxies. The "service"
+// handleGetDefaultsEntries returns the configuration entries with the defaults for an agent's proxies. The "service"
 // parameters name the proxies' destination services and upstreams.
-func (a *meshAPI) handleGetProxyDefaults(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+func (a *meshAPI) handleGetDefaultsEntries(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
 	auth, err := a.Authz.Resolve(ctx, r.Options.Token)
 	if err != nil {
 		return nil, err
@@ -109,13 +109,13 @@ func (a *meshAPI) handleGetProxyDefaults(ctx context.Context, r *httpapi.Request
 	var found *proxydefaults.Entries
 	meta, err := a.Reader.Read(ctx, r.Options, func(ws store.WatchSet, tx *store.Txn) (query.Result, error) {
 		found = proxydefaults.CollectEntries(configentry.Entries{Tx: tx, Watch: ws}, services)
-		return query.Result{Index: defaultsIndex(tx), Found: true}, nil
+		return query.Result{Index: defaultsEntriesModifyIndex(tx), Found: true}, nil
 	})
 	return &httpapi.Response{Meta: &meta, Body: found}, err
 }
 
-// defaultsIndex returns the index of the last change to a proxy-defaults or service-defaults entry.
-func defaultsIndex(tx *store.Txn) uint64 {
+// defaultsEntriesModifyIndex returns the index of the last change to a proxy-defaults or service-defaults entry.
+func defaultsEntriesModifyIndex(tx *store.Txn) uint64 {
 	return max(configentry.KindIndex(tx, entry.KindProxyDefaults), configentry.KindIndex(tx, entry.KindServiceDefaults))
 }
 
@@ -173,7 +173,7 @@ func (a *meshAPI) handleReplaceManualVIPs(ctx context.Context, r *httpapi.Reques
 		UnassignedFrom []unassignedService
 	}
 	var err error
-	if resp.Found, err = a.isMeshService(ctx, body.Service); err != nil || !resp.Found {
+	if resp.Found, err = a.hasOrNeedsVirtualIP(ctx, body.Service); err != nil || !resp.Found {
 		return &httpapi.Response{Body: resp}, err
 	}
 	result, err := a.Applier.Apply(ctx, virtualip.TypeReplace, &virtualip.Replacement{Service: body.Service, Manual: body.ManualVIPs})
@@ -187,8 +187,8 @@ func (a *meshAPI) handleReplaceManualVIPs(ctx context.Context, r *httpapi.Reques
 	return &httpapi.Response{Body: resp}, nil
 }
 
-// isMeshService reports whether a service has a virtual IP or should have one.
-func (a *meshAPI) isMeshService(ctx context.Context, service string) (found bool, err error) {
+// hasOrNeedsVirtualIP reports whether a service has a virtual IP or should have one.
+func (a *meshAPI) hasOrNeedsVirtualIP(ctx context.Context, service string) (found bool, err error) {
 	_, err = a.Reader.Read(ctx, query.Options{}, func(ws store.WatchSet, tx *store.Txn) (query.Result, error) {
 		row, res, err := virtualip.Get(ws, tx, service)
 		if found = row != nil; found || err != nil {

@@ -37,7 +37,7 @@ func (j CatalogMesh) MergeProxyConfig(ws store.WatchSet, tx *store.Txn, s *catal
 		service = s.Service
 	}
 	merged, err := proxydefaults.Merge(s.Proxy, service, configentry.Entries{Tx: tx, Watch: ws})
-	return merged, defaultsIndex(tx), err
+	return merged, defaultsEntriesModifyIndex(tx), err
 }
 
 // VirtualAddress implements catalogapi.Mesh.

@@ -44,9 +44,9 @@ func (d *duration) UnmarshalJSON(b []byte) error {
 	return err
 }
 
-// settings is autopilot.Config in the format of the public API. The last three settings belong to
+// autopilotConfigJSON is autopilot.Config in the format of the public API. The last three settings belong to
 // features that ctl does not have.
-type settings struct {
+type autopilotConfigJSON struct {
 	CleanupDeadServers      bool
 	LastContactThreshold    duration
 	MaxTrailingLogs         uint64
@@ -59,8 +59,8 @@ type settings struct {
 	ModifyIndex             uint64
 }
 
-func newSettingsFromConfig(c autopilot.Config) *settings {
-	return &settings{
+func newAutopilotConfigJSON(c autopilot.Config) *autopilotConfigJSON {
+	return &autopilotConfigJSON{
 		CleanupDeadServers:      c.CleanupDeadServers,
 		LastContactThreshold:    duration(c.LastContactThreshold),
 		MaxTrailingLogs:         c.MaxTrailingLogs,
@@ -72,7 +72,7 @@ func newSettingsFromConfig(c autopilot.Config) *settings {
 }
 
 // toConfig returns the configuration to store, or an error if the settings are invalid.
-func (s *settings) toConfig() (autopilot.Config, error) {
+func (s *autopilotConfigJSON) toConfig() (autopilot.Config, error) {
 	for _, f := range []struct {
 		name string
 		set  bool
@@ -111,7 +111,7 @@ func (a *operatorAPI) handleGetAutopilotConfig(ctx context.Context, r *httpapi.R
 	if err != nil {
 		return nil, err
 	}
-	return &httpapi.Response{Body: newSettingsFromConfig(c)}, nil
+	return &httpapi.Response{Body: newAutopilotConfigJSON(c)}, nil
 }
 
 func (a *operatorAPI) handleSetAutopilotConfig(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
@@ -119,7 +119,7 @@ func (a *operatorAPI) handleSetAutopilotConfig(ctx context.Context, r *httpapi.R
 		return nil, err
 	}
 	// Missing fields take their defaults, not the current values.
-	body := newSettingsFromConfig(autopilot.DefaultConfig())
+	body := newAutopilotConfigJSON(autopilot.DefaultConfig())
 	if err := r.DecodeBody(body, false); err != nil {
 		return nil, err
 	}

@@ -27,28 +27,28 @@ type KeyPool interface {
 	RemoveKey(key string, relayFactor uint8) (gossip.KeyReport, error)
 }
 
-// keyPool is a gossip pool with its names in responses.
-type keyPool struct {
+// namedKeyringPool is a gossip pool with its names in responses.
+type namedKeyringPool struct {
 	KeyPool
 	wan bool
 	dc  string
 }
 
 // String returns the pool's name in messages.
-func (p keyPool) String() string {
+func (p namedKeyringPool) String() string {
 	if p.wan {
 		return "WAN"
 	}
 	return p.dc + " (LAN)"
 }
 
-// keyPools returns the pools, the WAN pool first.
-func (a *operatorAPI) keyPools() []keyPool {
-	var pools []keyPool
+// keyringPools returns the pools, the WAN pool first.
+func (a *operatorAPI) keyringPools() []namedKeyringPool {
+	var pools []namedKeyringPool
 	if a.WANKeys != nil {
-		pools = append(pools, keyPool{a.WANKeys, true, a.Datacenter})
+		pools = append(pools, namedKeyringPool{a.WANKeys, true, a.Datacenter})
 	}
-	return append(pools, keyPool{a.LANKeys, false, a.Datacenter})
+	return append(pools, namedKeyringPool{a.LANKeys, false, a.Datacenter})
 }
 
 // keyringResponse is the response for one pool.
@@ -69,9 +69,9 @@ func (a *operatorAPI) keyringRoutes() []httpapi.Route {
 	const pattern = "/v1/operator/keyring"
 	routes := []httpapi.Route{
 		{Method: http.MethodGet, Pattern: pattern, Handle: a.handleListGossipKeys},
-		{Method: http.MethodPost, Pattern: pattern, Handle: a.keyChangeHandler(installKey)},
-		{Method: http.MethodPut, Pattern: pattern, Handle: a.keyChangeHandler(useKey)},
-		{Method: http.MethodDelete, Pattern: pattern, Handle: a.keyChangeHandler(removeKey), MaxBody: maxKeyRequestBytes},
+		{Method: http.MethodPost, Pattern: pattern, Handle: a.keyringOpHandler(installKey)},
+		{Method: http.MethodPut, Pattern: pattern, Handle: a.keyringOpHandler(useKey)},
+		{Method: http.MethodDelete, Pattern: pattern, Handle: a.keyringOpHandler(removeKey), MaxBody: maxKeyRequestBytes},
 	}
 	for i := range routes {
 		routes[i].Where = httpapi.Server
@@ -111,7 +111,7 @@ func parseLocalOnly(r *httpapi.Request) (bool, error) {
 }
 
 func (a *operatorAPI) handleListGossipKeys(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
-	relay, err := parseRelayFactor(r)
+	relayFactor, err := parseRelayFactor(r)
 	if err != nil {
 		return nil, err
 	}
@@ -123,11 +123,11 @@ func (a *operatorAPI) handleListGossipKeys(ctx context.Context, r *httpapi.Reque
 		return nil, err
 	}
 	rows, errs := []keyringResponse{}, poolErrors{}
-	for _, p := range a.keyPools() {
+	for _, p := range a.keyringPools() {
 		if p.wan && local {
 			continue
 		}
-		members, err := p.MemberKeys(ctx, relay)
+		members, err := p.MemberKeys(ctx, relayFactor)
 		if err != nil {
 			errs.add(p, err.Error())
 			continue
@@ -182,18 +182,18 @@ func describeMatchingMembers(members []gossip.MemberKeys, match func(gossip.Memb
 	return names
 }
 
-// keyChange is an operation that changes keys.
-type keyChange struct {
+// keyringOp is an operation that changes keys.
+type keyringOp struct {
 	// check returns the reason to reject the change, or "", given the keys of a pool's members. If check is nil, the
 	// members are not queried.
 	check func(key string, members []gossip.MemberKeys) string
-	apply func(p KeyPool, key string, relay uint8) (gossip.KeyReport, error)
+	apply func(p KeyPool, key string, relayFactor uint8) (gossip.KeyReport, error)
 }
 
 var (
-	installKey = keyChange{apply: KeyPool.InstallKey}
-	useKey     = keyChange{check: reasonNotToUseKey, apply: KeyPool.UseKey}
-	removeKey  = keyChange{check: reasonNotToRemoveKey, apply: KeyPool.RemoveKey}
+	installKey = keyringOp{apply: KeyPool.InstallKey}
+	useKey     = keyringOp{check: reasonNotToUseKey, apply: KeyPool.UseKey}
+	removeKey  = keyringOp{check: reasonNotToRemoveKey, apply: KeyPool.RemoveKey}
 )
 
 // reasonNotToUseKey returns "" if all members that would receive messages encrypted with the key can decrypt them. A
@@ -222,38 +222,38 @@ func reasonNotToRemoveKey(key string, members []gossip.MemberKeys) string {
 	return ""
 }
 
-// keyChangeHandler returns the handler for a key change. It checks all pools first, then changes them one by one.
-func (a *operatorAPI) keyChangeHandler(c keyChange) httpapi.Handler {
+// keyringOpHandler returns the handler for a key change. It checks all pools first, then changes them one by one.
+func (a *operatorAPI) keyringOpHandler(c keyringOp) httpapi.Handler {
 	return func(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
 		if err := authz.Require(ctx, a.Authz, r.Options.Token, authz.Keyring, "", authz.Write); err != nil {
 			return nil, err
 		}
-		key, relay, err := parseKeyChange(r)
+		key, relayFactor, err := parseKeyringRequest(r)
 		if err != nil {
 			return nil, err
 		}
 		a.keyringMu.Lock()
 		defer a.keyringMu.Unlock()
-		pools := a.keyPools()
+		pools := a.keyringPools()
 		if c.check != nil {
-			if err := checkKeyChange(ctx, c, pools, key, relay); err != nil {
+			if err := checkKeyringOpIsSafe(ctx, c, pools, key, relayFactor); err != nil {
 				return nil, err
 			}
 		}
 		errs := poolErrors{}
 		for _, p := range pools {
-			if report, err := c.apply(p.KeyPool, key, relay); err != nil {
-				errs.add(p, formatWithMemberErrors(err, report)+describeUnreachedMembers(ctx, p, relay, report))
+			if report, err := c.apply(p.KeyPool, key, relayFactor); err != nil {
+				errs.add(p, formatWithMemberErrors(err, report)+describeUnreachedMembers(ctx, p, relayFactor, report))
 			}
 		}
 		return nil, errs.combinedError()
 	}
 }
 
-func checkKeyChange(ctx context.Context, c keyChange, pools []keyPool, key string, relay uint8) error {
+func checkKeyringOpIsSafe(ctx context.Context, c keyringOp, pools []namedKeyringPool, key string, relayFactor uint8) error {
 	errs := poolErrors{}
 	for _, p := range pools {
-		members, err := p.MemberKeys(ctx, relay)
+		members, err := p.MemberKeys(ctx, relayFactor)
 		if err != nil {
 			errs.add(p, err.Error())
 		} else if reason := c.check(key, members); reason != "" {
@@ -274,11 +274,11 @@ func formatWithMemberErrors(err error, report gossip.KeyReport) string {
 
 // describeUnreachedMembers names the alive members that a change did not reach. The report only contains their number,
 // so it lists those that still do not respond.
-func describeUnreachedMembers(ctx context.Context, p KeyPool, relay uint8, report gossip.KeyReport) string {
+func describeUnreachedMembers(ctx context.Context, p KeyPool, relayFactor uint8, report gossip.KeyReport) string {
 	if report.NumResp >= report.NumNodes {
 		return ""
 	}
-	members, err := p.MemberKeys(ctx, relay)
+	members, err := p.MemberKeys(ctx, relayFactor)
 	if err != nil {
 		return ""
 	}
@@ -289,12 +289,12 @@ func describeUnreachedMembers(ctx context.Context, p KeyPool, relay uint8, repor
 	return "; not reached: " + strings.Join(unresponsive, ", ") + "; repeat the command when they answer, or make them leave"
 }
 
-func parseKeyChange(r *httpapi.Request) (key string, relay uint8, err error) {
+func parseKeyringRequest(r *httpapi.Request) (key string, relayFactor uint8, err error) {
 	var body keyBody
 	if err := r.DecodeBody(&body, false); err != nil {
 		return "", 0, err
 	}
-	if relay, err = parseRelayFactor(r); err != nil {
+	if relayFactor, err = parseRelayFactor(r); err != nil {
 		return "", 0, err
 	}
 	local, err := parseLocalOnly(r)
@@ -308,13 +308,15 @@ func parseKeyChange(r *httpapi.Request) (key string, relay uint8, err error) {
 		return "", 0, failure.New(failure.BadRequest, "Missing key: give Key, in base64")
 	}
 	key, err = gossip.NormalizeKey(body.Key)
-	return key, relay, err
+	return key, relayFactor, err
 }
 
 // poolErrors collects errors by pool.
 type poolErrors struct{ list []string }
 
-func (l *poolErrors) add(p keyPool, text string) { l.list = append(l.list, p.String()+": "+text) }
+func (l *poolErrors) add(p namedKeyringPool, text string) {
+	l.list = append(l.list, p.String()+": "+text)
+}
 
 // combinedError returns the errors as one, or nil if there are none.
 func (l *poolErrors) combinedError() error {

@@ -29,13 +29,13 @@ type fakeKeyPool struct {
 	calls     []string
 }
 
-func (k *fakeKeyPool) MemberKeys(_ context.Context, relay uint8) ([]gossip.MemberKeys, error) {
-	k.calls = append(k.calls, fmt.Sprint("list ", relay))
+func (k *fakeKeyPool) MemberKeys(_ context.Context, relayFactor uint8) ([]gossip.MemberKeys, error) {
+	k.calls = append(k.calls, fmt.Sprint("list ", relayFactor))
 	return k.members, k.err
 }
 
-func (k *fakeKeyPool) recordChange(what, key string, relay uint8) (gossip.KeyReport, error) {
-	k.calls = append(k.calls, fmt.Sprint(what, " ", key, " ", relay))
+func (k *fakeKeyPool) recordChange(what, key string, relayFactor uint8) (gossip.KeyReport, error) {
+	k.calls = append(k.calls, fmt.Sprint(what, " ", key, " ", relayFactor))
 	if k.rejection.Messages != nil {
 		return k.rejection, errors.New("1/2 nodes reported failure")
 	}
@@ -45,14 +45,14 @@ func (k *fakeKeyPool) recordChange(what, key string, relay uint8) (gossip.KeyRep
 	return gossip.KeyReport{}, nil
 }
 
-func (k *fakeKeyPool) InstallKey(key string, relay uint8) (gossip.KeyReport, error) {
-	return k.recordChange("install", key, relay)
+func (k *fakeKeyPool) InstallKey(key string, relayFactor uint8) (gossip.KeyReport, error) {
+	return k.recordChange("install", key, relayFactor)
 }
-func (k *fakeKeyPool) UseKey(key string, relay uint8) (gossip.KeyReport, error) {
-	return k.recordChange("use", key, relay)
+func (k *fakeKeyPool) UseKey(key string, relayFactor uint8) (gossip.KeyReport, error) {
+	return k.recordChange("use", key, relayFactor)
 }
-func (k *fakeKeyPool) RemoveKey(key string, relay uint8) (gossip.KeyReport, error) {
-	return k.recordChange("remove", key, relay)
+func (k *fakeKeyPool) RemoveKey(key string, relayFactor uint8) (gossip.KeyReport, error) {
+	return k.recordChange("remove", key, relayFactor)
 }
 
 // changeCalls returns the changes made to the pool.

@@ -70,12 +70,12 @@ func (a *operatorAPI) routes() []httpapi.Route {
 	return slices.Concat(a.statusRoutes(), a.keyringRoutes(), []httpapi.Route{
 		{Method: http.MethodGet, Pattern: "/v1/operator/raft/configuration", Where: httpapi.Server, Handle: a.handleGetRaftConfig},
 		{Method: http.MethodPost, Pattern: "/v1/operator/raft/transfer-leader", Where: httpapi.Leader, Handle: a.handleTransferLeader},
-		{Method: http.MethodDelete, Pattern: "/v1/operator/raft/peer", Where: httpapi.Leader, Handle: a.handleRemovePeer},
+		{Method: http.MethodDelete, Pattern: "/v1/operator/raft/peer", Where: httpapi.Leader, Handle: a.handleRemoveRaftPeer},
 		{Method: http.MethodGet, Pattern: configuration, Where: httpapi.Server, Handle: a.handleGetAutopilotConfig},
 		{Method: http.MethodPut, Pattern: configuration, Where: httpapi.Leader, Handle: a.handleSetAutopilotConfig},
 		{Method: http.MethodGet, Pattern: "/v1/operator/autopilot/health", Where: httpapi.Leader, Handle: a.handleGetAutopilotHealth},
 		{Method: http.MethodGet, Pattern: "/v1/operator/autopilot/state", Where: httpapi.Leader, Handle: a.handleGetAutopilotState},
-		{Method: http.MethodGet, Pattern: "/v1/operator/usage", Where: httpapi.Server, Consistency: true, Handle: a.handleGetUsage},
+		{Method: http.MethodGet, Pattern: "/v1/operator/usage", Where: httpapi.Server, Consistency: true, Handle: a.handleGetCatalogCounts},
 	})
 }
 

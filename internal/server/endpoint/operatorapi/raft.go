@@ -106,7 +106,7 @@ func (a *operatorAPI) handleTransferLeader(ctx context.Context, r *httpapi.Reque
 	return &httpapi.Response{Body: struct{ Success bool }{true}}, nil
 }
 
-func (a *operatorAPI) handleRemovePeer(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+func (a *operatorAPI) handleRemoveRaftPeer(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
 	by, value := "id", r.Query.Get("id")
 	switch address := r.Query.Get("address"); {
 	case value == "" && address == "":

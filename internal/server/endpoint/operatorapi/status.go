@@ -30,14 +30,14 @@ func (a *operatorAPI) statusRoutes() []httpapi.Route {
 			Unscoped: true,
 		}
 	}
-	return []httpapi.Route{get("/v1/status/leader", a.handleGetLeader), get("/v1/status/peers", a.handleListPeers)}
+	return []httpapi.Route{get("/v1/status/leader", a.handleGetLeaderAddress), get("/v1/status/peers", a.handleListRaftPeerAddresses)}
 }
 
-func (a *operatorAPI) handleGetLeader(context.Context, *httpapi.Request) (*httpapi.Response, error) {
+func (a *operatorAPI) handleGetLeaderAddress(context.Context, *httpapi.Request) (*httpapi.Response, error) {
 	return &httpapi.Response{Body: a.Cluster.Leader()}, nil
 }
 
-func (a *operatorAPI) handleListPeers(context.Context, *httpapi.Request) (*httpapi.Response, error) {
+func (a *operatorAPI) handleListRaftPeerAddresses(context.Context, *httpapi.Request) (*httpapi.Response, error) {
 	peers := a.Cluster.Peers()
 	if peers == nil {
 		return nil, failure.New(failure.Unavailable, failure.TextNoLeader)

@@ -41,7 +41,7 @@ type usageResponse struct {
 // connectNative is the kind that the public API reports for instances that implement the mesh protocol themselves.
 const connectNative = "connect-native"
 
-func newUsage(nodes []*catalog.Node, services []*catalog.Service) *usage {
+func countCatalogUsage(nodes []*catalog.Node, services []*catalog.Service) *usage {
 	u := &usage{
 		ServiceInstances: len(services), Nodes: len(nodes),
 		ConnectServiceInstances: map[string]int{
@@ -67,7 +67,7 @@ func newUsage(nodes []*catalog.Node, services []*catalog.Service) *usage {
 	return u
 }
 
-func (a *operatorAPI) handleGetUsage(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+func (a *operatorAPI) handleGetCatalogCounts(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
 	if err := a.requireOperatorAccess(ctx, r, authz.Read); err != nil {
 		return nil, err
 	}
@@ -87,7 +87,7 @@ func (a *operatorAPI) handleGetUsage(ctx context.Context, r *httpapi.Request) (*
 		return resp, err
 	}
 	resp.Body = usageResponse{
-		Usage:            map[string]*usage{a.Datacenter: newUsage(nodes, services)},
+		Usage:            map[string]*usage{a.Datacenter: countCatalogUsage(nodes, services)},
 		Index:            meta.Index,
 		LastContact:      meta.LastContact,
 		KnownLeader:      meta.KnownLeader,

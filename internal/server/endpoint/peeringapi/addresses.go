@@ -56,8 +56,8 @@ func canonicalIP(ip netip.Addr) netip.Addr {
 	return ip.Unmap()
 }
 
-// isHostLocal reports whether an address means something different on each host.
-func isHostLocal(ip netip.Addr) bool {
+// isHostLocalOrMetadata reports whether an address means something different on each host.
+func isHostLocalOrMetadata(ip netip.Addr) bool {
 	if ip.Zone() != "" {
 		return true
 	}
@@ -66,8 +66,8 @@ func isHostLocal(ip netip.Addr) bool {
 		slices.ContainsFunc(hostLocalRanges, func(p netip.Prefix) bool { return p.Contains(ip) })
 }
 
-// addressFilter decides which addresses a peer is allowed to supply. A nil filter allows all.
-type addressFilter struct {
+// peerAddressFilter decides which addresses a peer is allowed to supply. A nil filter allows all.
+type peerAddressFilter struct {
 	// ips and names are the addresses of the nodes in the catalog. Names are in lower case, without a final dot.
 	ips      map[netip.Addr]bool
 	names    map[string]bool
@@ -75,12 +75,12 @@ type addressFilter struct {
 	lookupIP func(ctx context.Context, network, host string) ([]netip.Addr, error)
 }
 
-// newAddressFilter returns nil if the servers have loopback addresses themselves: then all clusters are on one host,
+// newPeerAddressFilter returns nil if the servers have loopback addresses themselves: then all clusters are on one host,
 // for a test.
-func newAddressFilter(a *peeringAPI) (*addressFilter, error) {
+func newPeerAddressFilter(a *peeringAPI) (*peerAddressFilter, error) {
 	isRemote := func(host string) bool {
 		ip, err := netip.ParseAddr(host)
-		return err != nil || !isHostLocal(ip)
+		return err != nil || !isHostLocalOrMetadata(ip)
 	}
 	servers, _ := a.Servers()
 	if !isRemote(a.Host) || len(servers) > 0 && !slices.ContainsFunc(servers, func(s string) bool { return isRemote(hostFromAddress(s)) }) {
@@ -91,52 +91,52 @@ func newAddressFilter(a *peeringAPI) (*addressFilter, error) {
 	if err != nil {
 		return nil, err
 	}
-	f := &addressFilter{
+	f := &peerAddressFilter{
 		ips:      map[netip.Addr]bool{},
 		names:    map[string]bool{},
 		lookupIP: a.LookupIP,
 	}
 	for _, domain := range append([]string{"localhost", "localdomain", "metadata.google.internal"}, a.Domains...) {
-		f.domains = append(f.domains, "."+canonicalName(domain))
+		f.domains = append(f.domains, "."+canonicalDNSName(domain))
 	}
-	f.addLocalHost(a.Host)
+	f.denyOwnClusterHost(a.Host)
 	for _, n := range nodes {
-		f.addLocalHost(n.Address)
+		f.denyOwnClusterHost(n.Address)
 		for _, address := range n.TaggedAddresses {
-			f.addLocalHost(address)
+			f.denyOwnClusterHost(address)
 		}
 	}
 	return f, nil
 }
 
-func (f *addressFilter) addLocalHost(host string) {
+func (f *peerAddressFilter) denyOwnClusterHost(host string) {
 	if ip, err := netip.ParseAddr(host); err == nil {
 		f.ips[canonicalIP(ip)] = true
 	} else {
-		f.names[canonicalName(host)] = true
+		f.names[canonicalDNSName(host)] = true
 	}
 }
 
-func canonicalName(name string) string { return strings.TrimSuffix(strings.ToLower(name), ".") }
+func canonicalDNSName(name string) string { return strings.TrimSuffix(strings.ToLower(name), ".") }
 
 func hostFromAddress(address string) string {
 	host, _, _ := net.SplitHostPort(address) // "" if it is invalid
 	return host
 }
 
-func (f *addressFilter) rejectsIP(ip netip.Addr) bool {
-	return f != nil && (isHostLocal(ip) || f.ips[canonicalIP(ip)])
+func (f *peerAddressFilter) rejectsIP(ip netip.Addr) bool {
+	return f != nil && (isHostLocalOrMetadata(ip) || f.ips[canonicalIP(ip)])
 }
 
-// rejectsUnresolved reports whether a host must not be passed on, as far as that is known without resolving it.
-func (f *addressFilter) rejectsUnresolved(host string) bool {
+// rejectsHostWithoutLookup reports whether a host must not be passed on, as far as that is known without resolving it.
+func (f *peerAddressFilter) rejectsHostWithoutLookup(host string) bool {
 	if f == nil {
 		return false
 	}
 	if ip, err := netip.ParseAddr(host); err == nil {
 		return f.rejectsIP(ip)
 	}
-	name := canonicalName(host)
+	name := canonicalDNSName(host)
 	dot := strings.LastIndexByte(name, '.')
 	// Names without a dot come from /etc/hosts or a search domain. A last label that does not begin with a letter is
 	// another spelling of an IP address, such as 127.1 or 0x7f.0x1.
@@ -148,7 +148,7 @@ func (f *addressFilter) rejectsUnresolved(host string) bool {
 }
 
 // lookupHost returns the IP addresses of a host, sorted. It fails if there are none.
-func (f *addressFilter) lookupHost(ctx context.Context, host string) ([]netip.Addr, error) {
+func (f *peerAddressFilter) lookupHost(ctx context.Context, host string) ([]netip.Addr, error) {
 	if ip, err := netip.ParseAddr(host); err == nil {
 		return []netip.Addr{ip.Unmap()}, nil
 	}
@@ -163,10 +163,10 @@ func (f *addressFilter) lookupHost(ctx context.Context, host string) ([]netip.Ad
 // resolvedHosts contains the IP addresses of hosts.
 type resolvedHosts map[string][]netip.Addr
 
-// resolveHosts returns the addresses of the hosts that resolve, and only to allowed addresses. If a lookup fails
+// resolveAllowedHosts returns the addresses of the hosts that resolve, and only to allowed addresses. If a lookup fails
 // temporarily, the addresses in last are used. Callers pass on these addresses and never the names, which the peer
 // could make resolve to others later.
-func (f *addressFilter) resolveHosts(ctx context.Context, hosts []string, last resolvedHosts) resolvedHosts {
+func (f *peerAddressFilter) resolveAllowedHosts(ctx context.Context, hosts []string, last resolvedHosts) resolvedHosts {
 	ctx, cancel := context.WithTimeout(ctx, lookupTimeout)
 	defer cancel()
 	results := make([][]netip.Addr, len(hosts))
@@ -190,9 +190,9 @@ func (f *addressFilter) resolveHosts(ctx context.Context, hosts []string, last r
 	return resolved
 }
 
-// allowedGateways returns the mesh gateways that l's peer has announced, with names resolved to IP addresses, and the
+// resolveAllowedGateways returns the mesh gateways that l's peer has announced, with names resolved to IP addresses, and the
 // hosts that were ignored.
-func (f *addressFilter) allowedGateways(ctx context.Context, l *link) (_ []peering.Gateway, ignored []string) {
+func (f *peerAddressFilter) resolveAllowedGateways(ctx context.Context, l *link) (_ []peering.Gateway, ignored []string) {
 	announced := l.remote.UsableGateways()
 	if f == nil {
 		return announced, nil
@@ -201,7 +201,7 @@ func (f *addressFilter) allowedGateways(ctx context.Context, l *link) (_ []peeri
 	for _, g := range announced {
 		hosts = append(hosts, g.Host)
 	}
-	l.resolved = f.resolveHosts(ctx, hosts, l.resolved)
+	l.resolved = f.resolveAllowedHosts(ctx, hosts, l.resolved)
 	var allowed peering.Cluster
 	for _, g := range announced {
 		if l.resolved[g.Host] == nil {
@@ -214,8 +214,8 @@ func (f *addressFilter) allowedGateways(ctx context.Context, l *link) (_ []peeri
 	return allowed.UsableGateways(), ignored
 }
 
-// allowedServerAddresses is like allowedGateways, for the addresses to which mesh gateways forward connections.
-func (f *addressFilter) allowedServerAddresses(ctx context.Context, addresses []string) []string {
+// resolveAllowedServers is like resolveAllowedGateways, for the addresses to which mesh gateways forward connections.
+func (f *peerAddressFilter) resolveAllowedServers(ctx context.Context, addresses []string) []string {
 	if f == nil {
 		return addresses
 	}
@@ -224,7 +224,7 @@ func (f *addressFilter) allowedServerAddresses(ctx context.Context, addresses []
 	for _, address := range addresses {
 		hosts = append(hosts, hostFromAddress(address))
 	}
-	resolved, allowed := f.resolveHosts(ctx, hosts, nil), []string{}
+	resolved, allowed := f.resolveAllowedHosts(ctx, hosts, nil), []string{}
 	for _, address := range addresses {
 		host, port, _ := net.SplitHostPort(address)
 		for _, ip := range resolved[host] {
@@ -238,9 +238,9 @@ func containsHost(addresses []string, host string) bool {
 	return slices.ContainsFunc(addresses, func(address string) bool { return hostFromAddress(address) == host })
 }
 
-// allowedServers returns the announced servers of a peer that may replace the known ones. Names are kept, because their
+// filterAnnouncedServers returns the announced servers of a peer that may replace the known ones. Names are kept, because their
 // addresses can change while there is no connection; dialServer checks them.
-func (f *addressFilter) allowedServers(announced, known []string) (allowed []string) {
+func (f *peerAddressFilter) filterAnnouncedServers(announced, known []string) (allowed []string) {
 	for _, address := range announced {
 		host := hostFromAddress(address)
 		ip, err := netip.ParseAddr(host)
@@ -254,7 +254,7 @@ func (f *addressFilter) allowedServers(announced, known []string) (allowed []str
 
 // dialServer connects to a peer's server. Host-local addresses are never dialed. The address of a node in this cluster
 // is dialed only if it comes from the token, which an operator chose to use: two clusters may share a host.
-func (f *addressFilter) dialServer(ctx context.Context, dial peerlink.Dialer, p *peering.Peering, address string) (net.Conn, error) {
+func (f *peerAddressFilter) dialServer(ctx context.Context, dial peerlink.Dialer, p *peering.Peering, address string) (net.Conn, error) {
 	if f == nil {
 		return dial(ctx, address)
 	}
@@ -265,7 +265,7 @@ func (f *addressFilter) dialServer(ctx context.Context, dial peerlink.Dialer, p 
 	_, notIP := netip.ParseAddr(host)
 	rejects := f.rejectsIP
 	if containsHost(p.Addresses, host) && (p.Given || notIP == nil) {
-		rejects = isHostLocal
+		rejects = isHostLocalOrMetadata
 	}
 	ips, err := f.lookupHost(ctx, host)
 	if err != nil {
@@ -291,17 +291,17 @@ const rejectedHost = "rejected.invalid"
 
 // clearRejectedAddresses removes addresses from an imported instance, so that DNS and the HTTP API do not send
 // applications there. The instance stays: the mesh reaches it through the gateways of its cluster.
-func (f *addressFilter) clearRejectedAddresses(in *peering.Instance) {
+func (f *peerAddressFilter) clearRejectedAddresses(in *peering.Instance) {
 	if f == nil {
 		return
 	}
-	if f.rejectsUnresolved(in.Node.Address) {
+	if f.rejectsHostWithoutLookup(in.Node.Address) {
 		in.Node.Address = rejectedHost
 	}
-	if f.rejectsUnresolved(in.Service.Address) {
+	if f.rejectsHostWithoutLookup(in.Service.Address) {
 		in.Service.Address = "" // clients fall back to the node's address
 	}
 	in.Service.SocketPath = ""
-	maps.DeleteFunc(in.Node.TaggedAddresses, func(_, host string) bool { return f.rejectsUnresolved(host) })
-	maps.DeleteFunc(in.Service.TaggedAddresses, func(_ string, a catalog.Address) bool { return f.rejectsUnresolved(a.Address) })
+	maps.DeleteFunc(in.Node.TaggedAddresses, func(_, host string) bool { return f.rejectsHostWithoutLookup(host) })
+	maps.DeleteFunc(in.Service.TaggedAddresses, func(_ string, a catalog.Address) bool { return f.rejectsHostWithoutLookup(a.Address) })
 }

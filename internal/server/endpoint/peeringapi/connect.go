@@ -35,11 +35,11 @@ const terminateTimeout = time.Second
 // peerings.
 func (a *peeringAPI) reconcilePeerings(ctx context.Context) error {
 	ctx, cancel := context.WithCancel(ctx)
-	defer a.links.beginLeadership(ctx)()
+	defer a.links.enableWhileLeader(ctx)()
 	var workers sync.WaitGroup
 	defer workers.Wait()
 	defer cancel()
-	workers.Go(func() { a.markDisconnectedPeerings(ctx) })
+	workers.Go(func() { a.failPeeringsNotReconnected(ctx) })
 	type work struct{ id, peer, state string }
 	running := map[work]context.CancelFunc{}
 	for {
@@ -78,8 +78,8 @@ func (a *peeringAPI) reconcilePeerings(ctx context.Context) error {
 	}
 }
 
-// markDisconnectedPeerings marks peerings as failing if their clusters do not reconnect after a leader change.
-func (a *peeringAPI) markDisconnectedPeerings(ctx context.Context) {
+// failPeeringsNotReconnected marks peerings as failing if their clusters do not reconnect after a leader change.
+func (a *peeringAPI) failPeeringsNotReconnected(ctx context.Context) {
 	if !backoff.Sleep(ctx, reconnectTimeout) {
 		return
 	}
@@ -137,7 +137,7 @@ func (a *peeringAPI) maintainConnection(ctx context.Context, p *peering.Peering)
 		}
 		if err == nil {
 			start := time.Now()
-			err = a.connectOnce(ctx, row)
+			err = a.dialAndServePeering(ctx, row)
 			if time.Since(start) > maxBackoff {
 				delays.Reset() // it was a working connection
 			}
@@ -156,28 +156,28 @@ func (a *peeringAPI) maintainConnection(ctx context.Context, p *peering.Peering)
 	}
 }
 
-// connectOnce opens a connection and uses it until it is closed. It always returns an error.
-func (a *peeringAPI) connectOnce(ctx context.Context, p *peering.Peering) error {
+// dialAndServePeering opens a connection and uses it until it is closed. It always returns an error.
+func (a *peeringAPI) dialAndServePeering(ctx context.Context, p *peering.Peering) error {
 	localCluster, err := a.identity.Cluster(nil)
 	if err != nil {
 		return err
 	}
-	conn, welcome, err := peerlink.Connect(ctx, a.newPeerDialer(p), a.identity, a.dialTarget(p), peerlink.Hello{PeerID: p.PeerID, From: localCluster})
+	conn, welcome, err := peerlink.Connect(ctx, a.newPeerDialer(p), a.identity, a.targetForPeering(p), peerlink.Hello{PeerID: p.PeerID, From: localCluster})
 	if err != nil {
 		return err
 	}
 	defer func() { _ = conn.Close() }()
 	l := &link{conn: conn, cluster: localCluster}
-	return a.links.runLink(ctx, p.ID, l, func(leaderCtx context.Context) error {
-		a.storeRemoteCluster(leaderCtx, p, l, &welcome.From, welcome.Addresses)
+	return a.links.replaceAndRunLink(ctx, p.ID, l, func(leaderCtx context.Context) error {
+		a.storePeerRootsAndAddresses(leaderCtx, p, l, &welcome.From, welcome.Addresses)
 		return a.exchangeServices(leaderCtx, p, l)
 	})
 }
 
-// storeRemoteCluster stores the CA roots and addresses that the peer has sent. If from is nil, it rechecks the previous
+// storePeerRootsAndAddresses stores the CA roots and addresses that the peer has sent. If from is nil, it rechecks the previous
 // ones.
-func (a *peeringAPI) storeRemoteCluster(ctx context.Context, p *peering.Peering, l *link, from *peering.Cluster, addresses []string) {
-	filter, err := newAddressFilter(a)
+func (a *peeringAPI) storePeerRootsAndAddresses(ctx context.Context, p *peering.Peering, l *link, from *peering.Cluster, addresses []string) {
+	filter, err := newPeerAddressFilter(a)
 	if err != nil {
 		a.Logger.Warn("cannot check the addresses of another cluster", "peer", p.Name, "error", err)
 		return
@@ -191,10 +191,10 @@ func (a *peeringAPI) storeRemoteCluster(ctx context.Context, p *peering.Peering,
 	)
 	if l.remote != nil {
 		remote = *l.remote
-		remote.Gateways, ignored = filter.allowedGateways(ctx, l)
+		remote.Gateways, ignored = filter.resolveAllowedGateways(ctx, l)
 	}
 	if len(ignored) > 0 {
-		a.limitsForPeering(p.ID).ignoredLog.Do(func() {
+		a.rateLimitersForPeering(p.ID).ignoredLog.Do(func() {
 			a.Logger.Warn("ignored mesh gateways of another cluster, because their addresses do not resolve, are those of "+
 				"nodes here, or are only valid on one host; the other cluster must set the tagged address wan of its gateways",
 				"peer", p.Name, "first", ignored[0], "ignored", len(ignored))
@@ -207,7 +207,7 @@ func (a *peeringAPI) storeRemoteCluster(ctx context.Context, p *peering.Peering,
 		if l.remote != nil && remote.ServerName == row.Remote.ServerName {
 			row.Remote = remote
 		}
-		if allowed := filter.allowedServers(addresses, row.Addresses); row.PeerID != "" && !row.Given && len(allowed) > 0 {
+		if allowed := filter.filterAnnouncedServers(addresses, row.Addresses); row.PeerID != "" && !row.Given && len(allowed) > 0 {
 			row.Addresses = allowed
 		}
 		return false
@@ -221,12 +221,12 @@ func (a *peeringAPI) storeRemoteCluster(ctx context.Context, p *peering.Peering,
 // the peering's state when the connection opens and closes.
 const writesPerConnection = 3
 
-// handlePeerConn authenticates an inbound connection from another cluster and uses it until it is closed. admitted is
-// called once, when the connection no longer counts as a pending handshake.
-func (a *peeringAPI) handlePeerConn(ctx context.Context, raw net.Conn, admitted func()) {
+// serveInboundPeering authenticates an inbound connection from another cluster and uses it until it is closed.
+// releaseHandshakeSlot is called once, when the connection no longer counts as a pending handshake.
+func (a *peeringAPI) serveInboundPeering(ctx context.Context, raw net.Conn, releaseHandshakeSlot func()) {
 	defer func() { _ = raw.Close() }()
-	admitted = sync.OnceFunc(admitted)
-	defer admitted()
+	releaseHandshakeSlot = sync.OnceFunc(releaseHandshakeSlot)
+	defer releaseHandshakeSlot()
 	conn, hello, err := peerlink.Accept(ctx, raw, a.identity)
 	if err != nil {
 		a.Logger.Debug("a connection to ports.grpc_tls was closed", "from", raw.RemoteAddr().String(), "error", err)
@@ -244,7 +244,7 @@ func (a *peeringAPI) handlePeerConn(ctx context.Context, raw net.Conn, admitted 
 	var p *peering.Peering
 	if welcome.Addresses, welcome.Leader = a.advertisedAddresses(); a.links.leaderContext() == nil {
 		welcome.Follower = true
-	} else if p, err = a.authenticatePeer(ctx, conn, hello); err != nil {
+	} else if p, err = a.authenticateOrRedeemToken(ctx, conn, hello); err != nil {
 		welcome = newRejectionWelcome(err) // without server addresses, because anyone can connect
 		level := slog.LevelWarn
 		if welcome.Ended || errors.Is(err, errUnknownPeering) {
@@ -255,17 +255,17 @@ func (a *peeringAPI) handlePeerConn(ctx context.Context, raw net.Conn, admitted 
 	if err := conn.Send(welcome); err != nil || p == nil || hello.Secret != "" {
 		return
 	}
-	admitted()
+	releaseHandshakeSlot()
 	l := &link{conn: conn, cluster: localCluster, addresses: welcome.Addresses}
-	err = a.links.runLink(ctx, p.ID, l, func(leaderCtx context.Context) error {
+	err = a.links.replaceAndRunLink(ctx, p.ID, l, func(leaderCtx context.Context) error {
 		// Another cluster may have used a token since the first check. From now on, that closes this connection.
-		if _, err := a.authenticatePeer(leaderCtx, conn, hello); err != nil {
+		if _, err := a.authenticateOrRedeemToken(leaderCtx, conn, hello); err != nil {
 			return err
 		}
 		if err := a.waitForWriteQuota(leaderCtx, p, writesPerConnection); err != nil {
 			return err
 		}
-		a.storeRemoteCluster(leaderCtx, p, l, &hello.From, nil)
+		a.storePeerRootsAndAddresses(leaderCtx, p, l, &hello.From, nil)
 		err := a.exchangeServices(leaderCtx, p, l)
 		// This must happen before the peering's next connection can start.
 		if term := a.links.leaderContext(); term != nil && ctx.Err() == nil {
@@ -300,9 +300,9 @@ func newRejectionWelcome(err error) *peerlink.Welcome {
 // has deleted nothing, and may get the peering back with the next restore.
 var errUnknownPeering = errors.New("the peering is unknown: it was deleted, or the cluster must be restored from a snapshot that has it")
 
-// authenticatePeer returns the peering that a connection belongs to. If the Hello has a token's secret, the token is
+// authenticateOrRedeemToken returns the peering that a connection belongs to. If the Hello has a token's secret, the token is
 // redeemed.
-func (a *peeringAPI) authenticatePeer(ctx context.Context, conn *peerlink.Conn, h *peerlink.Hello) (*peering.Peering, error) {
+func (a *peeringAPI) authenticateOrRedeemToken(ctx context.Context, conn *peerlink.Conn, h *peerlink.Hello) (*peering.Peering, error) {
 	tx, _ := a.DB.Read()
 	all, table, err := peering.List(nil, tx)
 	if err != nil {
@@ -379,7 +379,7 @@ func (a *peeringAPI) terminateAndDeletePeering(ctx context.Context, p *peering.P
 		l.cancelAndWait(errPeeringDeleted)
 	}
 	for delays := backoff.New(minBackoff, maxBackoff); ctx.Err() == nil; backoff.Sleep(ctx, delays.Next()) {
-		err := a.proposeChange(ctx, p.Name, func(old *peering.Peering) (*peering.Change, error) {
+		err := a.applyPeeringChangeCAS(ctx, p.Name, func(old *peering.Peering) (*peering.Change, error) {
 			if old == nil || old.ID != p.ID {
 				return nil, errPeeringNotFound
 			}

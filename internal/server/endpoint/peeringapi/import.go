@@ -45,7 +45,7 @@ type peerLimits struct {
 	slowLog, ignoredLog rate.Sometimes
 }
 
-func (a *peeringAPI) limitsForPeering(id string) *peerLimits {
+func (a *peeringAPI) rateLimitersForPeering(id string) *peerLimits {
 	const interval = time.Minute
 	r, _ := a.limits.LoadOrStore(id, &peerLimits{
 		writes:     rate.NewLimiter(maxWritesPerSecond, maxWriteBurst),
@@ -57,7 +57,7 @@ func (a *peeringAPI) limitsForPeering(id string) *peerLimits {
 
 // waitForWriteQuota waits until the peer is allowed to cause n more writes.
 func (a *peeringAPI) waitForWriteQuota(ctx context.Context, p *peering.Peering, n int) error {
-	r := a.limitsForPeering(p.ID)
+	r := a.rateLimitersForPeering(p.ID)
 	if r.writes.Tokens() < float64(n) {
 		r.slowLog.Do(func() {
 			a.Logger.Warn("another cluster changes its services or connects too often; its changes are stored together, and later",
@@ -199,7 +199,7 @@ func (i *importer) run(ctx context.Context) error {
 		select {
 		case <-i.ready:
 		case <-lookups.C:
-			i.storeRemoteCluster(ctx, i.p, i.link, nil, nil)
+			i.storePeerRootsAndAddresses(ctx, i.p, i.link, nil, nil)
 			continue
 		case <-ctx.Done():
 			return ctx.Err()
@@ -213,7 +213,7 @@ func (i *importer) run(ctx context.Context) error {
 		i.mu.Unlock()
 		notifyNonBlocking(i.taken)
 		if c.from != nil || len(c.addresses) > 0 {
-			i.storeRemoteCluster(ctx, i.p, i.link, c.from, c.addresses)
+			i.storePeerRootsAndAddresses(ctx, i.p, i.link, c.from, c.addresses)
 		}
 		if err := i.storeChanges(ctx, &c); err != nil {
 			return err
@@ -236,10 +236,10 @@ func (i *importer) storeChanges(ctx context.Context, from *pendingChanges) error
 			}
 		}
 	}
-	if err := i.checkTotalSize(tx, from.size); err != nil {
+	if err := i.chargeImportQuota(tx, from.size); err != nil {
 		return err
 	}
-	filter, err := newAddressFilter(i.peeringAPI)
+	filter, err := newPeerAddressFilter(i.peeringAPI)
 	if err != nil {
 		return err
 	}
@@ -290,9 +290,9 @@ func (i *importer) checkServiceSize(tx *store.Txn, u *peering.Update) error {
 	return nil
 }
 
-// checkTotalSize fails if the imported services would exceed the limit after size more bytes. It measures them only
+// chargeImportQuota fails if the imported services would exceed the limit after size more bytes. It measures them only
 // when the limit could be exceeded.
-func (i *importer) checkTotalSize(tx *store.Txn, size int) error {
+func (i *importer) chargeImportQuota(tx *store.Txn, size int) error {
 	l := i.link
 	if l.remainingBytes -= size; l.remainingBytes >= 0 {
 		return nil

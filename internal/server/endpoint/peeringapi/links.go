@@ -28,7 +28,7 @@ type linkSet struct {
 // link is the connection of one peering.
 type link struct {
 	// remote is the peer's last valid description, as it was sent, and resolved has the addresses of its gateways. Only
-	// storeRemoteCluster uses them, in one goroutine at a time.
+	// storePeerRootsAndAddresses uses them, in one goroutine at a time.
 	remote   *peering.Cluster
 	resolved resolvedHosts
 
@@ -59,8 +59,8 @@ func (l *link) cancelAndWait(reason error) {
 	<-l.done
 }
 
-// beginLeadership allows connections until ctx is canceled. The returned function closes them all and waits for them.
-func (l *linkSet) beginLeadership(ctx context.Context) (cancelWorker func()) {
+// enableWhileLeader allows connections until ctx is canceled. The returned function closes them all and waits for them.
+func (l *linkSet) enableWhileLeader(ctx context.Context) (closeAll func()) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.leaderCtx, l.open = ctx, map[string]*link{}
@@ -99,10 +99,10 @@ func (l *linkSet) waitForLeadership(ctx context.Context) {
 	}
 }
 
-// runLink calls f for a peering's connection, after closing any previous connection of the same peering. f's context is
-// canceled when the connection closes, leadership is lost or ctx is canceled. runLink fails with errNotLeader if this
+// replaceAndRunLink calls f for a peering's connection, after closing any previous connection of the same peering. f's context is
+// canceled when the connection closes, leadership is lost or ctx is canceled. replaceAndRunLink fails with errNotLeader if this
 // server is not the leader.
-func (l *linkSet) runLink(ctx context.Context, id string, newLink *link, f func(context.Context) error) error {
+func (l *linkSet) replaceAndRunLink(ctx context.Context, peeringID string, newLink *link, f func(context.Context) error) error {
 	newLink.done = make(chan struct{})
 	var leaderCtx context.Context
 	for leaderCtx == nil {
@@ -111,10 +111,10 @@ func (l *linkSet) runLink(ctx context.Context, id string, newLink *link, f func(
 			l.mu.Unlock()
 			return errNotLeader
 		}
-		old := l.open[id]
+		old := l.open[peeringID]
 		if old == nil {
 			leaderCtx, newLink.cancel = context.WithCancelCause(l.leaderCtx)
-			l.open[id] = newLink
+			l.open[peeringID] = newLink
 			l.running.Add(1)
 		}
 		l.mu.Unlock()
@@ -127,7 +127,7 @@ func (l *linkSet) runLink(ctx context.Context, id string, newLink *link, f func(
 	defer func() {
 		l.mu.Lock()
 		defer l.mu.Unlock()
-		delete(l.open, id)
+		delete(l.open, peeringID)
 	}()
 	defer newLink.cancel(nil)
 	defer context.AfterFunc(ctx, func() { newLink.cancel(context.Cause(ctx)) })()
@@ -135,15 +135,15 @@ func (l *linkSet) runLink(ctx context.Context, id string, newLink *link, f func(
 }
 
 // get returns the connection of a peering, or nil.
-func (l *linkSet) get(id string) *link {
+func (l *linkSet) get(peeringID string) *link {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return l.open[id]
+	return l.open[peeringID]
 }
 
 // streamStatus returns the timestamps of a peering's connection.
-func (l *linkSet) streamStatus(id string) (s streamStatus) {
-	link := l.get(id)
+func (l *linkSet) streamStatus(peeringID string) (s streamStatus) {
+	link := l.get(peeringID)
 	if link == nil {
 		return s
 	}
@@ -202,7 +202,7 @@ func (a *peeringAPI) acceptLoop(ctx context.Context, ln net.Listener, handshakes
 		}
 		select {
 		case handshakes <- struct{}{}:
-			running.Go(func() { a.handlePeerConn(ctx, conn, func() { <-handshakes; release() }) })
+			running.Go(func() { a.serveInboundPeering(ctx, conn, func() { <-handshakes; release() }) })
 		default:
 			release()
 			_ = conn.Close() // the client retries

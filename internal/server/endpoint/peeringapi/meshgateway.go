@@ -19,8 +19,8 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/failure"
 )
 
-// peersThroughGateways reports whether peering connections go through mesh gateways.
-func (a *peeringAPI) peersThroughGateways() bool {
+// usesMeshGateways reports whether peering connections go through mesh gateways.
+func (a *peeringAPI) usesMeshGateways() bool {
 	tx, _ := a.DB.Read()
 	return peering.PeersThroughGateways(nil, tx)
 }
@@ -28,7 +28,7 @@ func (a *peeringAPI) peersThroughGateways() bool {
 // advertisedAddresses returns the addresses at which peers reach this cluster's servers, the leader first, and the
 // leader's address. Behind mesh gateways, it returns the gateways' addresses; the gateways route to the leader.
 func (a *peeringAPI) advertisedAddresses() (addresses []string, leader string) {
-	if !a.peersThroughGateways() {
+	if !a.usesMeshGateways() {
 		return a.Servers()
 	}
 	tx, _ := a.DB.Read()
@@ -51,10 +51,10 @@ var errNoGateway = failure.New(failure.Unavailable, "the configuration entry mes
 // newPeerDialer returns the function that connects to the servers of a peer.
 func (a *peeringAPI) newPeerDialer(p *peering.Peering) peerlink.Dialer {
 	return func(ctx context.Context, address string) (net.Conn, error) {
-		if a.peersThroughGateways() {
-			return a.dialGateway(ctx)
+		if a.usesMeshGateways() {
+			return a.dialLocalMeshGateway(ctx)
 		}
-		filter, err := newAddressFilter(a)
+		filter, err := newPeerAddressFilter(a)
 		if err != nil {
 			return nil, err
 		}
@@ -62,8 +62,8 @@ func (a *peeringAPI) newPeerDialer(p *peering.Peering) peerlink.Dialer {
 	}
 }
 
-// dialGateway connects to a mesh gateway of this cluster, which selects the server by the name in the TLS handshake.
-func (a *peeringAPI) dialGateway(ctx context.Context) (net.Conn, error) {
+// dialLocalMeshGateway connects to a mesh gateway of this cluster, which selects the server by the name in the TLS handshake.
+func (a *peeringAPI) dialLocalMeshGateway(ctx context.Context) (net.Conn, error) {
 	tx, _ := a.DB.Read()
 	all, err := peering.LANGateways(nil, tx)
 	if err != nil {
@@ -85,10 +85,10 @@ func (a *peeringAPI) dialGateway(ctx context.Context) (net.Conn, error) {
 	return nil, errors.Join(errs...)
 }
 
-// dialTarget returns the cluster that a peering connects to.
-func (a *peeringAPI) dialTarget(p *peering.Peering) peerlink.Target {
+// targetForPeering returns the cluster that a peering connects to.
+func (a *peeringAPI) targetForPeering(p *peering.Peering) peerlink.Target {
 	// A gateway selects one of the addresses, as a load balancer does.
-	return peerlink.Target{Cluster: p.Remote, Addresses: p.Addresses, Explicit: p.Given || a.peersThroughGateways()}
+	return peerlink.Target{Cluster: p.Remote, Addresses: p.Addresses, Explicit: p.Given || a.usesMeshGateways()}
 }
 
 // gatewayTimeout is how long the first connection to a cluster waits for the mesh gateways to learn its server
@@ -100,26 +100,26 @@ const (
 
 // dialWithToken connects to the cluster whose token is being redeemed, and sends h.
 func (a *peeringAPI) dialWithToken(ctx context.Context, p *peering.Peering, h peerlink.Hello) (*peerlink.Conn, *peerlink.Welcome, error) {
-	if a.peersThroughGateways() {
+	if a.usesMeshGateways() {
 		a.establishing.Store(p.Remote.ServerName, p.Addresses)
 		defer a.establishing.Delete(p.Remote.ServerName)
 	}
 	for start := time.Now(); ; {
-		conn, welcome, err := peerlink.Connect(ctx, a.newPeerDialer(p), a.identity, a.dialTarget(p), h)
-		if !failure.Is(err, failure.Unavailable) || !a.peersThroughGateways() || time.Since(start) > gatewayTimeout || !backoff.Sleep(ctx, gatewayRetryInterval) {
+		conn, welcome, err := peerlink.Connect(ctx, a.newPeerDialer(p), a.identity, a.targetForPeering(p), h)
+		if !failure.Is(err, failure.Unavailable) || !a.usesMeshGateways() || time.Since(start) > gatewayTimeout || !backoff.Sleep(ctx, gatewayRetryInterval) {
 			return conn, welcome, err
 		}
 	}
 }
 
-// handleListPeeringServers returns the addresses to which mesh gateways forward peering connections, by TLS server
+// handleListGatewayForwardTargets returns the addresses to which mesh gateways forward peering connections, by TLS server
 // name. There are none unless the mesh is configured to peer through gateways.
-func (a *peeringAPI) handleListPeeringServers(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+func (a *peeringAPI) handleListGatewayForwardTargets(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
 	if err := a.requirePeeringAccess(ctx, r, authz.Read); err != nil {
 		return nil, err
 	}
 	all := map[string][]string{}
-	if !a.peersThroughGateways() {
+	if !a.usesMeshGateways() {
 		return &httpapi.Response{Body: all}, nil
 	}
 	localCluster, err := a.identity.Cluster(nil)
@@ -132,7 +132,7 @@ func (a *peeringAPI) handleListPeeringServers(ctx context.Context, r *httpapi.Re
 	}
 	all[strings.ToLower(localCluster.ServerName)] = addresses
 	tx, _ := a.DB.Read()
-	filter, err := newAddressFilter(a)
+	filter, err := newPeerAddressFilter(a)
 	if err != nil {
 		return nil, err
 	}
@@ -140,7 +140,7 @@ func (a *peeringAPI) handleListPeeringServers(ctx context.Context, r *httpapi.Re
 	// cluster that has it, in any letter case, and never leads into this one.
 	add := func(name string, addresses []string) {
 		if name = strings.ToLower(name); all[name] == nil && !strings.EqualFold(name, localCluster.ServerName) {
-			all[name] = append([]string{}, filter.allowedServerAddresses(ctx, addresses)...)
+			all[name] = append([]string{}, filter.resolveAllowedServers(ctx, addresses)...)
 		}
 	}
 	a.establishing.Range(func(name, addresses any) bool { // a new token may replace the addresses of a peering

@@ -104,12 +104,12 @@ func (a *peeringAPI) routes() []httpapi.Route {
 	return []httpapi.Route{
 		{Method: http.MethodGet, Pattern: "/v1/peerings", Where: httpapi.Leader, Handle: a.handleListPeerings, Unscoped: true},
 		{Method: http.MethodGet, Pattern: one, Where: httpapi.Leader, Handle: a.handleGetPeering, Unscoped: true},
-		{Method: http.MethodDelete, Pattern: one, Where: httpapi.Leader, Handle: a.handleDeletePeering, Unscoped: true},
-		{Method: http.MethodPost, Pattern: "/v1/peering/token", Where: httpapi.Leader, Handle: a.handleGenerateToken, Unscoped: true},
+		{Method: http.MethodDelete, Pattern: one, Where: httpapi.Leader, Handle: a.handleMarkPeeringDeleted, Unscoped: true},
+		{Method: http.MethodPost, Pattern: "/v1/peering/token", Where: httpapi.Leader, Handle: a.handleGeneratePeeringToken, Unscoped: true},
 		{Method: http.MethodPost, Pattern: "/v1/peering/establish", Where: httpapi.Leader, Handle: a.handleEstablishPeering, Unscoped: true},
 		{Method: http.MethodGet, Pattern: "/v1/exported-services", Where: httpapi.Server, Handle: a.handleListExportedServices, Consistency: true},
 		{Method: http.MethodGet, Pattern: peering.TrustedPath + "{service}", Where: httpapi.Server, Handle: a.handleListTrustedPeers, Consistency: true},
-		{Method: http.MethodGet, Pattern: "/v1/ctl/peering-servers", Where: httpapi.Leader, Handle: a.handleListPeeringServers, Unscoped: true},
+		{Method: http.MethodGet, Pattern: "/v1/ctl/peering-servers", Where: httpapi.Leader, Handle: a.handleListGatewayForwardTargets, Unscoped: true},
 	}
 }
 
@@ -233,9 +233,9 @@ func (a *peeringAPI) handleGetPeering(ctx context.Context, r *httpapi.Request) (
 	return &httpapi.Response{Meta: &meta, Body: found}, err
 }
 
-// handleDeletePeering marks the peering as deleted. The leader task notifies the peer, and then removes the imported
+// handleMarkPeeringDeleted marks the peering as deleted. The leader task notifies the peer, and then removes the imported
 // services and the peering.
-func (a *peeringAPI) handleDeletePeering(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+func (a *peeringAPI) handleMarkPeeringDeleted(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
 	if err := a.requirePeeringAccess(ctx, r, authz.Write); err != nil {
 		return nil, err
 	}
@@ -259,7 +259,7 @@ var errPeeringNotFound = failure.New(failure.NotFound, "the peering does not exi
 // must be deleted. Nothing is written if edit changes nothing. It fails with errPeeringNotFound if the peering does not
 // exist or, unless id is "", has a different ID.
 func (a *peeringAPI) updatePeering(ctx context.Context, name, id string, edit func(p *peering.Peering) (deleteImported bool)) error {
-	return a.proposeChange(ctx, name, func(old *peering.Peering) (*peering.Change, error) {
+	return a.applyPeeringChangeCAS(ctx, name, func(old *peering.Peering) (*peering.Change, error) {
 		if old == nil || id != "" && old.ID != id {
 			return nil, errPeeringNotFound
 		}
@@ -272,9 +272,9 @@ func (a *peeringAPI) updatePeering(ctx context.Context, name, id string, edit fu
 	})
 }
 
-// proposeChange writes the change that decide returns for the current row of a peering, which is nil if there is none. It calls decide
+// applyPeeringChangeCAS writes the change that decide returns for the current row of a peering, which is nil if there is none. It calls decide
 // again if the row has changed in the meantime, and writes nothing if decide returns nil. decide does not set Name and Was.
-func (a *peeringAPI) proposeChange(ctx context.Context, name string, decide func(old *peering.Peering) (*peering.Change, error)) error {
+func (a *peeringAPI) applyPeeringChangeCAS(ctx context.Context, name string, decide func(old *peering.Peering) (*peering.Change, error)) error {
 	for {
 		tx, _ := a.DB.Read()
 		old, _, err := peering.Get(nil, tx, name)

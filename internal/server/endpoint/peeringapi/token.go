@@ -23,9 +23,9 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/lazyregexp"
 )
 
-// token is the content of a peering token, which is this struct as base64-encoded JSON. The fields match Consul's
+// peeringToken is the content of a peering token, which is this struct as base64-encoded JSON. The fields match Consul's
 // tokens.
-type token struct {
+type peeringToken struct {
 	CA                    []string
 	ManualServerAddresses []string
 	ServerAddresses       []string
@@ -43,13 +43,13 @@ type token struct {
 // tokenIssuer is the value of token.Issuer.
 const tokenIssuer = "ctl"
 
-// parseToken decodes a token. Error texts match what clients expect.
-func parseToken(text string) (*token, error) {
+// parsePeeringToken decodes a token. Error texts match what clients expect.
+func parsePeeringToken(text string) (*peeringToken, error) {
 	raw, err := base64.StdEncoding.DecodeString(strings.TrimSpace(text))
 	if err != nil {
 		return nil, failure.Newf(failure.Invalid, "failed to decode token: %w", err)
 	}
-	t := &token{}
+	t := &peeringToken{}
 	if err := json.Unmarshal(raw, t); err != nil {
 		// The JSON error could quote part of the token.
 		return nil, failure.New(failure.Invalid, "failed to decode token: it is not the JSON of a peering token")
@@ -71,7 +71,7 @@ func parseToken(text string) (*token, error) {
 }
 
 // serverAddresses returns the servers to connect to.
-func (t *token) serverAddresses() []string {
+func (t *peeringToken) serverAddresses() []string {
 	if len(t.ManualServerAddresses) > 0 {
 		return t.ManualServerAddresses
 	}
@@ -92,8 +92,8 @@ func validatePeerName(name, operation string) error {
 	return nil
 }
 
-// decodeBody decodes a request body and rejects unknown fields.
-func decodeBody(r *httpapi.Request, into any) error {
+// decodeBodyStrict decodes a request body and rejects unknown fields.
+func decodeBodyStrict(r *httpapi.Request, into any) error {
 	d := json.NewDecoder(bytes.NewReader(r.Body))
 	d.DisallowUnknownFields()
 	if err := d.Decode(into); err != nil {
@@ -103,8 +103,8 @@ func decodeBody(r *httpapi.Request, into any) error {
 	return nil
 }
 
-// handleGenerateToken creates a peering, or finds the one with the name, and returns a new token for it.
-func (a *peeringAPI) handleGenerateToken(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+// handleGeneratePeeringToken creates a peering, or finds the one with the name, and returns a new token for it.
+func (a *peeringAPI) handleGeneratePeeringToken(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
 	var body struct {
 		PeerName                string
 		Partition               string
@@ -114,7 +114,7 @@ func (a *peeringAPI) handleGenerateToken(ctx context.Context, r *httpapi.Request
 	if err := a.requirePeeringAccess(ctx, r, authz.Write); err != nil {
 		return nil, err
 	}
-	if err := decodeBody(r, &body); err != nil {
+	if err := decodeBodyStrict(r, &body); err != nil {
 		return nil, err
 	}
 	if err := validatePeerName(body.PeerName, "generating a new peering token"); err != nil {
@@ -134,7 +134,7 @@ func (a *peeringAPI) handleGenerateToken(ctx context.Context, r *httpapi.Request
 		return nil, failure.New(failure.Invalid, "TLS for gRPC must be enabled when generating peering tokens: set ports.grpc_tls on the servers, for example to 8503")
 	}
 	if len(body.ServerExternalAddresses) == 0 {
-		if err := a.checkListenersReachable(addresses); err != nil {
+		if err := a.checkNotLoopbackOnly(addresses); err != nil {
 			return nil, err
 		}
 	}
@@ -142,11 +142,11 @@ func (a *peeringAPI) handleGenerateToken(ctx context.Context, r *httpapi.Request
 		return nil, errNoGateway
 	}
 	secret := uuid.NewString()
-	id, err := a.storeTokenSecret(ctx, body.PeerName, body.Meta, secret)
+	id, err := a.upsertPeeringWithSecret(ctx, body.PeerName, body.Meta, secret)
 	if err != nil {
 		return nil, err
 	}
-	t := token{
+	t := peeringToken{
 		CA: localCluster.Roots, ManualServerAddresses: body.ServerExternalAddresses, ServerAddresses: addresses, ServerName: localCluster.ServerName,
 		PeerID: id, EstablishmentSecret: secret, Issuer: tokenIssuer,
 	}
@@ -158,8 +158,8 @@ func (a *peeringAPI) handleGenerateToken(ctx context.Context, r *httpapi.Request
 	return &httpapi.Response{Body: struct{ PeeringToken string }{base64.StdEncoding.EncodeToString(text)}}, nil
 }
 
-// checkListenersReachable fails if the port accepts only local connections, so that a token would be useless.
-func (a *peeringAPI) checkListenersReachable(advertised []string) error {
+// checkNotLoopbackOnly fails if the port accepts only local connections, so that a token would be useless.
+func (a *peeringAPI) checkNotLoopbackOnly(advertised []string) error {
 	if slices.ContainsFunc(advertised, isLoopbackAddress) {
 		return nil // a cluster on one host
 	}
@@ -180,9 +180,9 @@ func isLoopbackAddress(address string) bool {
 	return ip != nil && ip.IsLoopback()
 }
 
-// storeTokenSecret stores the secret of a new token, and returns the ID of its peering.
-func (a *peeringAPI) storeTokenSecret(ctx context.Context, name string, meta catalog.Labels, secret string) (id string, err error) {
-	err = a.proposeChange(ctx, name, func(old *peering.Peering) (*peering.Change, error) {
+// upsertPeeringWithSecret stores the secret of a new token, and returns the ID of its peering.
+func (a *peeringAPI) upsertPeeringWithSecret(ctx context.Context, name string, meta catalog.Labels, secret string) (peeringID string, err error) {
+	err = a.applyPeeringChangeCAS(ctx, name, func(old *peering.Peering) (*peering.Change, error) {
 		c := &peering.Change{Peering: &peering.Peering{ID: uuid.NewString(), State: peering.Pending}}
 		switch {
 		case old == nil:
@@ -198,10 +198,10 @@ func (a *peeringAPI) storeTokenSecret(ctx context.Context, name string, meta cat
 		if meta != nil {
 			c.Peering.Meta = meta
 		}
-		c.Peering.Secret, id = hashSecret(secret), c.Peering.ID
+		c.Peering.Secret, peeringID = hashSecret(secret), c.Peering.ID
 		return c, nil
 	})
-	return id, err
+	return peeringID, err
 }
 
 func newDeletingError(name string) error {
@@ -226,7 +226,7 @@ func (a *peeringAPI) handleEstablishPeering(ctx context.Context, r *httpapi.Requ
 		Partition    string
 		Meta         catalog.Labels
 	}
-	if err := decodeBody(r, &body); err != nil {
+	if err := decodeBodyStrict(r, &body); err != nil {
 		return nil, err
 	}
 	if err := validatePeerName(body.PeerName, "establishing a peering"); err != nil {
@@ -235,7 +235,7 @@ func (a *peeringAPI) handleEstablishPeering(ctx context.Context, r *httpapi.Requ
 	if body.PeeringToken == "" {
 		return nil, failure.New(failure.BadRequest, "PeeringToken is required in the payload when establishing a peering.")
 	}
-	t, err := parseToken(body.PeeringToken)
+	t, err := parsePeeringToken(body.PeeringToken)
 	if err != nil {
 		return nil, err
 	}
@@ -292,7 +292,7 @@ func checkReplaceable(old *peering.Peering) error {
 
 // storeEstablishedPeering stores a peering whose token the other cluster has accepted.
 func (a *peeringAPI) storeEstablishedPeering(ctx context.Context, name string, accepted *peering.Peering) error {
-	return a.proposeChange(ctx, name, func(old *peering.Peering) (*peering.Change, error) {
+	return a.applyPeeringChangeCAS(ctx, name, func(old *peering.Peering) (*peering.Change, error) {
 		if err := checkReplaceable(old); err != nil {
 			return nil, err
 		}

@@ -42,8 +42,8 @@ type instanceResponse struct {
 	Checks  []any
 }
 
-// job is a query for one datacenter, with its template variables replaced.
-type job struct {
+// queryExecution is a query for one datacenter, with its template variables replaced.
+type queryExecution struct {
 	Service preparedquery.Service
 	Limit   int
 	// Near is the name of a node, or empty.
@@ -52,8 +52,8 @@ type job struct {
 	From string
 }
 
-// resolveQuery returns the definition for a requested name with its variables replaced.
-func (a *preparedQueryAPI) resolveQuery(ctx context.Context, r *httpapi.Request) (d *preparedquery.Definition, meta query.Meta, err error) {
+// lookupAndRenderQuery returns the definition for a requested name with its variables replaced.
+func (a *preparedQueryAPI) lookupAndRenderQuery(ctx context.Context, r *httpapi.Request) (d *preparedquery.Definition, meta query.Meta, err error) {
 	name := r.PathValue("id")
 	var q *preparedquery.Query
 	o := r.Options
@@ -80,7 +80,7 @@ func newResponseMetadata(meta query.Meta, filtered bool) httpapi.Metadata {
 }
 
 func (a *preparedQueryAPI) handleExplainQuery(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
-	d, meta, err := a.resolveQuery(ctx, r)
+	d, meta, err := a.lookupAndRenderQuery(ctx, r)
 	if err != nil {
 		return nil, err
 	}
@@ -102,11 +102,11 @@ func (a *preparedQueryAPI) handleExplainQuery(ctx context.Context, r *httpapi.Re
 }
 
 func (a *preparedQueryAPI) handleExecuteQuery(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
-	d, meta, err := a.resolveQuery(ctx, r)
+	d, meta, err := a.lookupAndRenderQuery(ctx, r)
 	if err != nil {
 		return nil, err
 	}
-	j := job{Service: d.Service, From: r.Query.Get(httpapi.TranslateOutsideParam)}
+	j := queryExecution{Service: d.Service, From: r.Query.Get(httpapi.TranslateOutsideParam)}
 	if text := r.Query.Get("limit"); text != "" {
 		if j.Limit, err = strconv.Atoi(text); err != nil {
 			return nil, failure.Newf(failure.Invalid, "Bad limit: %w", err)
@@ -123,7 +123,7 @@ func (a *preparedQueryAPI) handleExecuteQuery(ctx context.Context, r *httpapi.Re
 		return nil, err
 	}
 	token := cmp.Or(d.Token, r.Options.Token)
-	nodes, found, filtered, err := a.executeLocal(ctx, &j, token)
+	nodes, found, filtered, err := a.executeInLocalDC(ctx, &j, token)
 	if err != nil {
 		return nil, err
 	}
@@ -139,13 +139,13 @@ func (a *preparedQueryAPI) handleExecuteQuery(ctx context.Context, r *httpapi.Re
 	return &httpapi.Response{Meta: &meta, Body: &out}, nil
 }
 
-// handleExecuteLocal executes a query on behalf of a server in another datacenter.
-func (a *preparedQueryAPI) handleExecuteLocal(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
-	var j job
+// handleExecuteForRemoteDC executes a query on behalf of a server in another datacenter.
+func (a *preparedQueryAPI) handleExecuteForRemoteDC(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+	var j queryExecution
 	if err := r.DecodeBody(&j, true); err != nil {
 		return nil, err
 	}
-	nodes, _, _, err := a.executeLocal(ctx, &j, r.Options.Token)
+	nodes, _, _, err := a.executeInLocalDC(ctx, &j, r.Options.Token)
 	return &httpapi.Response{Raw: nodes}, err
 }
 
@@ -176,8 +176,8 @@ func (a *preparedQueryAPI) resolveNearNode(r *httpapi.Request, value string) (no
 	return "", err
 }
 
-// executeLocal returns the matching instances of this datacenter as JSON, and whether there are any.
-func (a *preparedQueryAPI) executeLocal(ctx context.Context, j *job, token string) (nodes json.RawMessage, found, filtered bool, err error) {
+// executeInLocalDC returns the matching instances of this datacenter as JSON, and whether there are any.
+func (a *preparedQueryAPI) executeInLocalDC(ctx context.Context, j *queryExecution, token string) (nodes json.RawMessage, found, filteredByACL bool, err error) {
 	auth, err := a.Authz.Resolve(ctx, token)
 	if err != nil {
 		return nil, false, false, err
@@ -194,11 +194,11 @@ func (a *preparedQueryAPI) executeLocal(ctx context.Context, j *job, token strin
 		imported := j.Service.Peer != "" && catalogapi.CanReadImported(auth)
 		for i := range all {
 			switch h := &all[i]; {
-			case !instanceMatches(&j.Service, h):
+			case !isHealthyAndMatches(&j.Service, h):
 			case imported, j.Service.Peer == "" && auth.Allow(authz.Service, h.Service.Service, authz.Read) && auth.Allow(authz.Node, h.Node.Node, authz.Read):
 				matching = append(matching, *h)
 			default:
-				filtered = true
+				filteredByACL = true
 			}
 		}
 		rand.Shuffle(len(matching), func(i, k int) { matching[i], matching[k] = matching[k], matching[i] })
@@ -226,7 +226,7 @@ func (a *preparedQueryAPI) executeLocal(ctx context.Context, j *job, token strin
 		}
 	}
 	nodes, err = json.Marshal(rows)
-	return nodes, len(rows) > 0, filtered, err
+	return nodes, len(rows) > 0, filteredByACL, err
 }
 
 // listInstanceHealth returns the instances of a query's service, from this cluster or imported from a peer.
@@ -244,8 +244,8 @@ func (a *preparedQueryAPI) listInstanceHealth(tx *store.Txn, s *preparedquery.Se
 	return read(), nil
 }
 
-// instanceMatches reports whether an instance is healthy and has the tags and metadata of a query.
-func instanceMatches(s *preparedquery.Service, h *catalog.Health) bool {
+// isHealthyAndMatches reports whether an instance is healthy and has the tags and metadata of a query.
+func isHealthyAndMatches(s *preparedquery.Service, h *catalog.Health) bool {
 	for _, c := range h.Checks {
 		ignored := slices.Contains(s.IgnoreCheckIDs, c.CheckID)
 		if !ignored && (c.Status == api.Critical || s.OnlyPassing && c.Status != api.Passing) {
@@ -272,7 +272,7 @@ func containsLabels(labels catalog.Labels, wanted map[string]string) bool {
 }
 
 // executeFailover queries other datacenters and peers in order, until one has matching instances.
-func (a *preparedQueryAPI) executeFailover(ctx context.Context, j *job, token string, out *executeResponse) {
+func (a *preparedQueryAPI) executeFailover(ctx context.Context, j *queryExecution, token string, out *executeResponse) {
 	remoteJob := *j
 	remoteJob.Near, remoteJob.Service.Peer = "", "" // each target determines its peer
 	body, err := json.Marshal(&remoteJob)
@@ -283,7 +283,7 @@ func (a *preparedQueryAPI) executeFailover(ctx context.Context, j *job, token st
 		out.Failovers++
 		if t.Peer != "" {
 			remoteJob.Service.Peer = t.Peer
-			if nodes, found, _, err := a.executeLocal(ctx, &remoteJob, token); err == nil && found {
+			if nodes, found, _, err := a.executeInLocalDC(ctx, &remoteJob, token); err == nil && found {
 				out.Nodes, out.Datacenter, out.PeerName = nodes, "", t.Peer
 				return
 			}

@@ -58,7 +58,7 @@ func (a *preparedQueryAPI) routes() []httpapi.Route {
 		{Method: http.MethodDelete, Pattern: one, Where: httpapi.Leader, Handle: a.handleDeleteQuery},
 		{Method: http.MethodGet, Pattern: one + "/execute", Where: httpapi.Server, Handle: a.handleExecuteQuery, Consistency: true, Addresses: true},
 		{Method: http.MethodGet, Pattern: one + "/explain", Where: httpapi.Server, Handle: a.handleExplainQuery, Consistency: true},
-		{Method: http.MethodPut, Pattern: RunPath, Where: httpapi.Server, Handle: a.handleExecuteLocal, Reads: true, Internal: true},
+		{Method: http.MethodPut, Pattern: RunPath, Where: httpapi.Server, Handle: a.handleExecuteForRemoteDC, Reads: true, Internal: true},
 	}
 }
 
@@ -176,7 +176,7 @@ func (a *preparedQueryAPI) replaceOrDeleteQuery(ctx context.Context, r *httpapi.
 		if err != nil {
 			return err
 		}
-		if err := a.authorizeStoredQuery(ctx, auth, old); err != nil {
+		if err := a.authorizeQueryOverwrite(ctx, auth, old); err != nil {
 			return err
 		}
 		if cas != nil && *cas != old.ModifyIndex {
@@ -230,7 +230,7 @@ func (a *preparedQueryAPI) buildAuthorizedRow(ctx context.Context, r *httpapi.Re
 	case row.Template:
 		return row, nil
 	case row.Name == "":
-		return row, a.authorizeSession(ctx, auth, row.Session)
+		return row, a.authorizeSessionWrite(ctx, auth, row.Session)
 	case !auth.Allow(authz.Query, row.Name, authz.Write):
 		return nil, authz.DeniedError(auth, authz.Query, row.Name, authz.Write)
 	default:
@@ -238,11 +238,11 @@ func (a *preparedQueryAPI) buildAuthorizedRow(ctx context.Context, r *httpapi.Re
 	}
 }
 
-// authorizeStoredQuery fails with failure.PermissionDenied unless the token is allowed to overwrite or delete a query.
-func (a *preparedQueryAPI) authorizeStoredQuery(ctx context.Context, auth authz.Authorizer, q *preparedquery.Query) error {
+// authorizeQueryOverwrite fails with failure.PermissionDenied unless the token is allowed to overwrite or delete a query.
+func (a *preparedQueryAPI) authorizeQueryOverwrite(ctx context.Context, auth authz.Authorizer, q *preparedquery.Query) error {
 	switch {
 	case q.Name == "" && !q.Template:
-		return a.authorizeSession(ctx, auth, q.Session)
+		return a.authorizeSessionWrite(ctx, auth, q.Session)
 	case q.Name == "" && auth.AllowPrefix(authz.Query, "", authz.Write), q.Name != "" && auth.Allow(authz.Query, q.Name, authz.Write):
 		return nil
 	default:
@@ -250,12 +250,12 @@ func (a *preparedQueryAPI) authorizeStoredQuery(ctx context.Context, auth authz.
 	}
 }
 
-// authorizeSession fails with failure.PermissionDenied unless the token can write a session, which owns the unnamed
+// authorizeSessionWrite fails with failure.PermissionDenied unless the token can write a session, which owns the unnamed
 // queries bound to it. Their IDs are no proof of ownership: every client that executes a query knows its ID.
-func (a *preparedQueryAPI) authorizeSession(ctx context.Context, auth authz.Authorizer, id string) error {
+func (a *preparedQueryAPI) authorizeSessionWrite(ctx context.Context, auth authz.Authorizer, sessionID string) error {
 	var s *session.Session
 	_, err := a.Reader.Read(ctx, query.Options{}, func(_ store.WatchSet, tx *store.Txn) (res query.Result, err error) {
-		s, res, err = session.Get(nil, tx, id)
+		s, res, err = session.Get(nil, tx, sessionID)
 		return res, err
 	})
 	switch {

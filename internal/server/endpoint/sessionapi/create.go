@@ -26,8 +26,8 @@ const (
 	maxChecks = 1024
 )
 
-// creation is the body of a request to create a session. All fields are optional.
-type creation struct {
+// createSessionBody is the body of a request to create a session. All fields are optional.
+type createSessionBody struct {
 	Name, Node    string
 	NodeChecks    optional[[]string]
 	Checks        optional[[]string] // the older field for checks of any kind
@@ -76,7 +76,7 @@ func (d *lockDelay) UnmarshalJSON(b []byte) error {
 
 // parseCreateRequest returns the session that a request describes, without an ID.
 func (a *sessionAPI) parseCreateRequest(r *httpapi.Request) (*session.Session, error) {
-	c := creation{LockDelay: lockDelay(defaultLockDelay)}
+	c := createSessionBody{LockDelay: lockDelay(defaultLockDelay)}
 	if len(r.Body) > 0 {
 		if err := r.DecodeBody(&c, true); err != nil {
 			return nil, err
@@ -157,12 +157,12 @@ func canReadCheck(auth authz.Authorizer, node string, check *catalog.Check) bool
 }
 
 // newCheckDeniedError returns the error for a check that is missing or unreadable. It depends only on the request.
-func newCheckDeniedError(auth authz.Authorizer, s *session.Session, id string) error {
+func newCheckDeniedError(auth authz.Authorizer, s *session.Session, checkID string) error {
 	resource, name := authz.Service, ""
-	if slices.Contains(s.NodeChecks, id) && !auth.Allow(authz.Node, s.Node, authz.Read) {
+	if slices.Contains(s.NodeChecks, checkID) && !auth.Allow(authz.Node, s.Node, authz.Read) {
 		resource, name = authz.Node, s.Node
 	}
-	return fmt.Errorf("%w (for the check %q, if it exists)", authz.DeniedError(auth, resource, name, authz.Read), id)
+	return fmt.Errorf("%w (for the check %q, if it exists)", authz.DeniedError(auth, resource, name, authz.Read), checkID)
 }
 
 // parseSessionTTL returns a session's TTL, or 0 if it has none.

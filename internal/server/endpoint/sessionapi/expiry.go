@@ -136,9 +136,9 @@ func (e *expiryTracker) renewSession(s *session.Session, now time.Time) (found b
 	return true, nil
 }
 
-// nextExpiredBatch removes and returns the sessions and lock-delays whose deadline has passed, as many of each as fit
-// into one log entry, and the time until the next one.
-func (e *expiryTracker) nextExpiredBatch(now time.Time) (sessions []string, delays []kv.LockDelay, next time.Duration) {
+// claimExpiredBatch returns the sessions and lock-delays whose deadline has passed, as many of each as fit into one log
+// entry, and the time until the next deadline. They stay queued for a retry, and the sessions can no longer be renewed.
+func (e *expiryTracker) claimExpiredBatch(now time.Time) (sessions []string, delays []kv.LockDelay, untilNext time.Duration) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	for bytes := 0; !batch.LogEntryLimit().Reached(len(sessions), bytes); {
@@ -160,14 +160,14 @@ func (e *expiryTracker) nextExpiredBatch(now time.Time) (sessions []string, dela
 		delays = append(delays, d)
 		bytes += len(key)
 	}
-	next = time.Hour
+	untilNext = time.Hour
 	if at, ok := e.sessions.Next(); ok {
-		next = min(next, at.Sub(now))
+		untilNext = min(untilNext, at.Sub(now))
 	}
 	if at, ok := e.delays.Next(); ok {
-		next = min(next, at.Sub(now))
+		untilNext = min(untilNext, at.Sub(now))
 	}
-	return sessions, delays, next
+	return sessions, delays, untilNext
 }
 
 // removeExpired forgets expired sessions. The commit has removed most of them, but not a session that was destroyed
@@ -199,7 +199,7 @@ func (a *sessionAPI) runSessionExpiry(ctx context.Context) error {
 		case <-ctx.Done():
 			return nil
 		}
-		sessions, delays, next := a.expiry.nextExpiredBatch(time.Now())
+		sessions, delays, next := a.expiry.claimExpiredBatch(time.Now())
 		if len(sessions) > 0 {
 			a.Logger.Info("sessions end: they were not renewed within their TTL", "count", len(sessions), "first", sessions[0])
 			if failpoint.On(failpoint.SeparateUnlock) {

@@ -41,8 +41,8 @@ func listSessionLocks(ws store.WatchSet, tx *store.Txn, sessions []*session.Sess
 	return kv.Locks(ws, tx, "")
 }
 
-// attachLocks adds the locks to sessions.
-func attachLocks(r *httpapi.Request, auth authz.Authorizer, sessions []*session.Session, locks []*kv.Lock) []sessionWithLocks {
+// withReadableLocks adds the locks to sessions.
+func withReadableLocks(r *httpapi.Request, auth authz.Authorizer, sessions []*session.Session, locks []*kv.Lock) []sessionWithLocks {
 	held := map[string][]heldLock{}
 	for _, l := range locks {
 		if r.Visible(auth.Allow(authz.Key, l.Key, authz.Read)) {

@@ -75,7 +75,7 @@ func (a *sessionAPI) handleCreateSession(ctx context.Context, r *httpapi.Request
 }
 
 func (a *sessionAPI) handleDestroySession(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
-	s, err := a.getSessionForWrite(ctx, r)
+	s, err := a.lookupWritableSession(ctx, r)
 	if err != nil {
 		return nil, err
 	}
@@ -88,7 +88,7 @@ func (a *sessionAPI) handleDestroySession(ctx context.Context, r *httpapi.Reques
 }
 
 func (a *sessionAPI) handleRenewSession(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
-	s, err := a.getSessionForWrite(ctx, r)
+	s, err := a.lookupWritableSession(ctx, r)
 	if err != nil {
 		return nil, err
 	}
@@ -104,8 +104,8 @@ func (a *sessionAPI) handleRenewSession(ctx context.Context, r *httpapi.Request)
 	return nil, failure.Newf(failure.NotFound, "Session id '%s' not found", r.PathValue("id"))
 }
 
-// getSessionForWrite returns the session in the path if the token is allowed to write it, or nil if it does not exist.
-func (a *sessionAPI) getSessionForWrite(ctx context.Context, r *httpapi.Request) (s *session.Session, err error) {
+// lookupWritableSession returns the session in the path if the token is allowed to write it, or nil if it does not exist.
+func (a *sessionAPI) lookupWritableSession(ctx context.Context, r *httpapi.Request) (s *session.Session, err error) {
 	id := r.PathValue("id")
 	if id == "" {
 		return nil, errMissingSession
@@ -188,7 +188,7 @@ func (a *sessionAPI) serveSessions(ctx context.Context, r *httpapi.Request, find
 	}
 	resp.Body = rows
 	if r.Has("locks") {
-		resp.Body = attachLocks(r, auth, rows, locks)
+		resp.Body = withReadableLocks(r, auth, rows, locks)
 	}
 	return resp, nil
 }

@@ -18,9 +18,9 @@ import (
 // finishTimeout is the maximum duration of a request that waits for a restore to finish.
 const finishTimeout = 10 * time.Second
 
-// handleFinishRestore restores an uploaded archive. It responds with whether the restore has finished; if not, the
+// handleStartOrPollRestore restores an uploaded archive. It responds with whether the restore has finished; if not, the
 // request must be repeated.
-func (a *snapshotAPI) handleFinishRestore(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+func (a *snapshotAPI) handleStartOrPollRestore(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
 	if err := a.requireManagementAccess(ctx, r); err != nil {
 		return nil, err
 	}
@@ -33,7 +33,7 @@ func (a *snapshotAPI) handleFinishRestore(ctx context.Context, r *httpapi.Reques
 		return nil, failure.New(failure.BadRequest, "the transfer is not a restore")
 	}
 	if t.result == nil {
-		if err := a.acquireRestoreLock(); err != nil {
+		if err := a.tryAcquireRestoreLock(); err != nil {
 			return nil, err
 		}
 		t.result = make(chan error, 1)
@@ -59,7 +59,7 @@ func (a *snapshotAPI) handleFinishRestore(ctx context.Context, r *httpapi.Reques
 	}
 }
 
-func (a *snapshotAPI) acquireRestoreLock() error {
+func (a *snapshotAPI) tryAcquireRestoreLock() error {
 	a.transfers.mu.Lock()
 	defer a.transfers.mu.Unlock()
 	if a.transfers.restoring {
@@ -120,8 +120,8 @@ func (a *snapshotAPI) restoreFromUpload(ctx context.Context, from *upload) error
 		_ = a.applyStageEntry(ctx, &store.Stage{}) // see discardAbandonedRestores
 		return err
 	}
-	replace := &store.Replace{Restore: restore, Entries: entries, Jump: indexJump, MinIndex: minIndexFromClock(time.Now())}
-	if err := a.applyWithRetry(ctx, store.TypeReplace, replace); err != nil {
+	replace := &store.Replace{Restore: restore, Entries: entries, Jump: indexJump, MinIndex: minRestoreIndexAt(time.Now())}
+	if err := a.applyRetryingIfRateLimited(ctx, store.TypeReplace, replace); err != nil {
 		return fmt.Errorf("restore the snapshot: %w", err)
 	}
 	a.Logger.Info("a snapshot was restored", "id", meta.ID, "index", meta.Index, "took", time.Since(start).Round(time.Millisecond))
@@ -132,10 +132,10 @@ func (a *snapshotAPI) restoreFromUpload(ctx context.Context, from *upload) error
 // covers the writes that a lost cluster accepted after it saved the snapshot.
 const indexJump = 1_000_000_000
 
-// minIndexFromClock returns a lower bound for the index of a restore at the given time: 100,000 for each second since 2026. The
+// minRestoreIndexAt returns a lower bound for the index of a restore at the given time: 100,000 for each second since 2026. The
 // jump alone is too short if the lost cluster had itself been restored after it saved the snapshot. The limit keeps a wrong
 // clock from using up the indexes.
-func minIndexFromClock(now time.Time) store.Index {
+func minRestoreIndexAt(now time.Time) store.Index {
 	const perSecond, limit = 100_000, 1 << 52
 	seconds := now.Unix() - time.Date(2026, time.January, 1, 0, 0, 0, 0, time.UTC).Unix()
 	return store.Index(min(max(seconds, 0), limit/perSecond) * perSecond)
@@ -156,7 +156,7 @@ func (a *snapshotAPI) raiseIndexesAfterRecovery(ctx context.Context) error {
 	// The first entry restarts all leader tasks, including this one.
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), finishTimeout)
 	defer cancel()
-	replace := &store.Replace{InPlace: true, Jump: indexJump, MinIndex: minIndexFromClock(time.Now())}
+	replace := &store.Replace{InPlace: true, Jump: indexJump, MinIndex: minRestoreIndexAt(time.Now())}
 	if _, err := a.Applier.Apply(ctx, store.TypeReplace, replace); err != nil {
 		return fmt.Errorf("raise the indexes after the recovery from raft/peers.json: %w", err)
 	}
@@ -170,9 +170,9 @@ func (a *snapshotAPI) raiseIndexesAfterRecovery(ctx context.Context) error {
 // busyTimeout is how long a restore entry waits for capacity among the writes in flight.
 const busyTimeout = time.Minute
 
-// applyWithRetry applies an entry, and retries while too many bytes are waiting for the log. A few large rows are enough
+// applyRetryingIfRateLimited applies an entry, and retries while too many bytes are waiting for the log. A few large rows are enough
 // for that.
-func (a *snapshotAPI) applyWithRetry(ctx context.Context, typ uint8, body codec.Message) error {
+func (a *snapshotAPI) applyRetryingIfRateLimited(ctx context.Context, typ uint8, body codec.Message) error {
 	retry, deadline := backoff.New(10*time.Millisecond, 200*time.Millisecond), time.Now().Add(busyTimeout)
 	for {
 		_, err := a.Applier.Apply(ctx, typ, body)
@@ -183,7 +183,7 @@ func (a *snapshotAPI) applyWithRetry(ctx context.Context, typ uint8, body codec.
 }
 
 func (a *snapshotAPI) applyStageEntry(ctx context.Context, s *store.Stage) error {
-	err := a.applyWithRetry(ctx, store.TypeStage, s)
+	err := a.applyRetryingIfRateLimited(ctx, store.TypeStage, s)
 	if err == nil {
 		return nil
 	}
@@ -201,7 +201,7 @@ const discardInterval = time.Minute
 // leader.
 func (a *snapshotAPI) discardAbandonedRestores(ctx context.Context) error {
 	for {
-		if a.DB.PendingRestoreID() != "" && a.acquireRestoreLock() == nil {
+		if a.DB.PendingRestoreID() != "" && a.tryAcquireRestoreLock() == nil {
 			err := a.applyStageEntry(ctx, &store.Stage{})
 			a.releaseRestoreLock()
 			if err != nil && !failure.Is(err, failure.Unsupported) { // it is repeated after the upgrade

@@ -15,7 +15,7 @@ func TestMinIndexFromClock(t *testing.T) {
 		{2027, 365 * 86_400 * 100_000},
 		{9999, 1 << 52 / 100_000 * 100_000},
 	} {
-		if got := minIndexFromClock(time.Date(c.year, time.January, 1, 0, 0, 0, 0, time.UTC)); got != c.want {
+		if got := minRestoreIndexAt(time.Date(c.year, time.January, 1, 0, 0, 0, 0, time.UTC)); got != c.want {
 			t.Errorf("clockIndex(%d) = %d, want %d", c.year, got, c.want)
 		}
 	}

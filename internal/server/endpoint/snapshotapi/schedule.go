@@ -32,8 +32,8 @@ type scheduleStatus struct {
 	Error string
 }
 
-// handleGetSchedule returns the status of the scheduled snapshots.
-func (a *snapshotAPI) handleGetSchedule(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+// handleGetScheduleStatus returns the status of the scheduled snapshots.
+func (a *snapshotAPI) handleGetScheduleStatus(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
 	if err := authz.Require(ctx, a.Authz, r.Options.Token, authz.Operator, "", authz.Read); err != nil {
 		return nil, err
 	}
@@ -57,8 +57,8 @@ func (a *snapshotAPI) handleGetSchedule(ctx context.Context, r *httpapi.Request)
 
 // runScheduledSnapshots saves snapshots on the schedule while this server is the leader.
 func (a *snapshotAPI) runScheduledSnapshots(ctx context.Context) error {
-	return a.Schedule.Run(ctx, a.describeCluster, func(ctx context.Context, w io.Writer) error {
-		state, meta, err := a.readState(ctx, query.Options{})
+	return a.Schedule.Run(ctx, a.backupClusterInfo, func(ctx context.Context, w io.Writer) error {
+		state, meta, err := a.openSnapshotTxn(ctx, query.Options{})
 		if err != nil {
 			return err
 		}
@@ -66,7 +66,7 @@ func (a *snapshotAPI) runScheduledSnapshots(ctx context.Context) error {
 	})
 }
 
-func (a *snapshotAPI) describeCluster() backup.Cluster {
+func (a *snapshotAPI) backupClusterInfo() backup.Cluster {
 	tx, _ := a.DB.Read()
 	info, _ := clusterinfo.Get(nil, tx) // without an ID, no snapshot is removed
 	c := backup.Cluster{ID: info.ID}

@@ -82,20 +82,20 @@ const chunkBytes = 1 << 20
 
 func (a *snapshotAPI) routes() []httpapi.Route {
 	return []httpapi.Route{
-		{Method: http.MethodGet, Pattern: "/v1/snapshot", Where: httpapi.Local, Handle: a.handleSaveSnapshot},
+		{Method: http.MethodGet, Pattern: "/v1/snapshot", Where: httpapi.Local, Handle: a.handleDownloadSnapshot},
 		{Method: http.MethodPut, Pattern: "/v1/snapshot", Where: httpapi.Local, Handle: a.handleRestoreSnapshot, StreamBody: true},
-		{Method: http.MethodGet, Pattern: schedulePath, Where: httpapi.Leader, Handle: a.handleGetSchedule},
-		{Method: http.MethodPut, Pattern: savePath, Where: httpapi.Leader, WhereOf: routeByStaleness, Internal: true, ClientAgents: true, Handle: a.handleBeginSave},
-		{Method: http.MethodGet, Pattern: savePath + "/{id}", Where: httpapi.Leader, WhereOf: routeByStaleness, Internal: true, ClientAgents: true, Handle: a.handleReadChunk},
-		{Method: http.MethodPut, Pattern: restorePath, Where: httpapi.Leader, Internal: true, ClientAgents: true, Handle: a.handleBeginRestore},
+		{Method: http.MethodGet, Pattern: schedulePath, Where: httpapi.Leader, Handle: a.handleGetScheduleStatus},
+		{Method: http.MethodPut, Pattern: savePath, Where: httpapi.Leader, WhereOf: leaderUnlessStaleAllowed, Internal: true, ClientAgents: true, Handle: a.handleBeginDownload},
+		{Method: http.MethodGet, Pattern: savePath + "/{id}", Where: httpapi.Leader, WhereOf: leaderUnlessStaleAllowed, Internal: true, ClientAgents: true, Handle: a.handleReadChunk},
+		{Method: http.MethodPut, Pattern: restorePath, Where: httpapi.Leader, Internal: true, ClientAgents: true, Handle: a.handleBeginUpload},
 		{Method: http.MethodPut, Pattern: restorePath + "/{id}", Where: httpapi.Leader, Internal: true, ClientAgents: true, Handle: a.handleWriteChunk, RawBody: true, MaxBody: 2 * chunkBytes},
-		{Method: http.MethodPut, Pattern: restorePath + "/{id}/finish", Where: httpapi.Leader, Internal: true, ClientAgents: true, Handle: a.handleFinishRestore},
+		{Method: http.MethodPut, Pattern: restorePath + "/{id}/finish", Where: httpapi.Leader, Internal: true, ClientAgents: true, Handle: a.handleStartOrPollRestore},
 	}
 }
 
-// routeByStaleness returns where a snapshot is taken: on any server if the client accepts stale state, otherwise on the
+// leaderUnlessStaleAllowed returns where a snapshot is taken: on any server if the client accepts stale state, otherwise on the
 // leader.
-func routeByStaleness(r *httpapi.Request) httpapi.Placement {
+func leaderUnlessStaleAllowed(r *httpapi.Request) httpapi.Placement {
 	if r.Has("any") {
 		return httpapi.Server
 	}
@@ -110,7 +110,7 @@ type beginResponse struct {
 	LastContact time.Duration
 }
 
-func (a *snapshotAPI) handleSaveSnapshot(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+func (a *snapshotAPI) handleDownloadSnapshot(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
 	authz.Delegate(ctx) // to the internal routes
 	o := client.Options{Token: r.Options.Token, Datacenter: r.Options.Datacenter, Query: url.Values{}}
 	if r.Has("stale") {

@@ -120,8 +120,8 @@ func (a *snapshotAPI) requireManagementAccess(ctx context.Context, r *httpapi.Re
 	return authz.Require(ctx, a.Authz, r.Options.Token, authz.ACL, "", authz.Write)
 }
 
-// readState returns the state to save, with its index.
-func (a *snapshotAPI) readState(ctx context.Context, o query.Options) (state *store.Txn, meta query.Meta, err error) {
+// openSnapshotTxn returns the state to save, with its index.
+func (a *snapshotAPI) openSnapshotTxn(ctx context.Context, o query.Options) (state *store.Txn, meta query.Meta, err error) {
 	meta, err = a.Reader.Read(ctx, o, func(_ store.WatchSet, tx *store.Txn) (query.Result, error) {
 		state = tx
 		return query.Result{Index: store.LatestIndex(tx)}, nil
@@ -138,7 +138,7 @@ func (a *snapshotAPI) newArchiveWriter(state *store.Txn, index uint64) func(io.W
 	}
 }
 
-func (a *snapshotAPI) handleBeginSave(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+func (a *snapshotAPI) handleBeginDownload(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
 	if err := a.requireManagementAccess(ctx, r); err != nil {
 		return nil, err
 	}
@@ -146,7 +146,7 @@ func (a *snapshotAPI) handleBeginSave(ctx context.Context, r *httpapi.Request) (
 	if r.Has("any") {
 		o.Mode = query.Stale
 	}
-	state, meta, err := a.readState(ctx, o)
+	state, meta, err := a.openSnapshotTxn(ctx, o)
 	if err != nil {
 		return nil, err
 	}
@@ -206,7 +206,7 @@ func newChunkResponse(b []byte) *httpapi.Response {
 	return &httpapi.Response{ContentType: httpapi.GzipType, Raw: b}
 }
 
-func (a *snapshotAPI) handleBeginRestore(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+func (a *snapshotAPI) handleBeginUpload(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
 	if err := a.requireManagementAccess(ctx, r); err != nil {
 		return nil, err
 	}

@@ -33,7 +33,7 @@ func (a *snapshotAPI) newUpload() (*upload, error) {
 	r := &upload{chunks: to, checked: make(chan struct{}), file: file}
 	go func() { // exits after the last chunk
 		defer close(r.checked)
-		r.meta, r.err = snapshot.Read(from, r.newStateWriter(a))
+		r.meta, r.err = snapshot.Read(from, r.newValidatingCopier(a))
 		switch {
 		case r.err == nil:
 			_, r.err = file.Seek(0, io.SeekStart)
@@ -48,8 +48,8 @@ func (a *snapshotAPI) newUpload() (*upload, error) {
 var errConsulArchive = failure.New(failure.Invalid, "the archive was made by Consul, whose state has another format; nothing was restored. "+
 	"`ctl migrate` copies the state of a running Consul cluster, or of a snapshot that `consul snapshot decode` has decoded")
 
-// newStateWriter returns a function that checks a state and writes it to the file.
-func (r *upload) newStateWriter(a *snapshotAPI) func(io.Reader) error {
+// newValidatingCopier returns a function that checks a state and writes it to the file.
+func (r *upload) newValidatingCopier(a *snapshotAPI) func(io.Reader) error {
 	return func(in io.Reader) error {
 		state := bufio.NewReader(in)
 		if first, err := state.Peek(1); err == nil && first[0] >= 0x80 { // MessagePack

@@ -45,21 +45,21 @@ const (
 	logPrefix    = "log:"
 )
 
-// isLocalTopic reports whether this agent produces the topic itself.
-func (a *API) isLocalTopic(name string) bool {
+// isAgentTopic reports whether this agent produces the topic itself.
+func (a *API) isAgentTopic(name string) bool {
 	return name == membersTopic || name == wanTopic || strings.HasPrefix(name, logPrefix)
 }
 
-// streamLocalTopic sends one of this agent's topics until ctx is canceled.
-func (a *API) streamLocalTopic(ctx context.Context, token, name string, o *frameWriter) error {
+// streamAgentTopic sends one of this agent's topics until ctx is canceled.
+func (a *API) streamAgentTopic(ctx context.Context, token, name string, o *frameWriter) error {
 	auth, err := a.Authz.Resolve(ctx, token)
 	if err != nil {
 		return err
 	}
 	if level, ok := strings.CutPrefix(name, logPrefix); ok {
-		return a.streamLog(ctx, auth, name, level, o)
+		return a.streamAgentLog(ctx, auth, name, level, o)
 	}
-	t := diffTable{name: name, rows: map[string][]byte{}}
+	t := diffingTopic{name: name, rows: map[string][]byte{}}
 	for {
 		members, changed := a.Local.Members(name == wanTopic)
 		rows := make(map[string]any, len(members))
@@ -79,14 +79,14 @@ func (a *API) streamLocalTopic(ctx context.Context, token, name string, o *frame
 	}
 }
 
-// diffTable is a topic whose rows are all read each time; only changed ones are sent.
-type diffTable struct {
+// diffingTopic is a topic whose rows are all read each time; only changed ones are sent.
+type diffingTopic struct {
 	name string
 	rows map[string][]byte
 	sent bool
 }
 
-func (t *diffTable) sendChanges(rows map[string]any, o *frameWriter) error {
+func (t *diffingTopic) sendChanges(rows map[string]any, o *frameWriter) error {
 	var buf []byte
 	add := func(f stream.Frame) {
 		f.Topic = t.name
@@ -132,7 +132,7 @@ func failTopicAndWait(ctx context.Context, name string, err error, o *frameWrite
 	return ctx.Err()
 }
 
-func (a *API) streamLog(ctx context.Context, auth authz.Authorizer, name, level string, o *frameWriter) error {
+func (a *API) streamAgentLog(ctx context.Context, auth authz.Authorizer, name, level string, o *frameWriter) error {
 	if !auth.Allow(authz.Agent, a.NodeName, authz.Read) {
 		return failTopicAndWait(ctx, name, failure.Newf(failure.PermissionDenied, "%s: token lacks permission '%s:%s' on %q", failure.TextPermissionDenied, authz.Agent, authz.Read, a.NodeName), o)
 	}
@@ -163,7 +163,7 @@ func (a *API) streamLog(ctx context.Context, auth authz.Authorizer, name, level 
 // raftPollInterval is the interval at which a stream reads the log indexes. A leader change is sent immediately.
 const raftPollInterval = 250 * time.Millisecond
 
-// buildRaftRow is the only row of the topic raft.
+// raftRow is the only row of the raft topic.
 type raftRow struct {
 	Leader     string // the leader's ID
 	LeaderAddr string
@@ -180,11 +180,11 @@ type raftServer struct {
 	Leader, Voter     bool
 }
 
-func (a *API) streamRaft(ctx context.Context, token string, o *frameWriter) error {
+func (a *API) streamRaftStatus(ctx context.Context, token string, o *frameWriter) error {
 	if err := authz.Require(ctx, a.Authz, token, authz.Operator, "", authz.Read); err != nil {
 		return failTopicAndWait(ctx, raftTopic, err, o)
 	}
-	t := diffTable{name: raftTopic, rows: map[string][]byte{}}
+	t := diffingTopic{name: raftTopic, rows: map[string][]byte{}}
 	tick := time.NewTicker(raftPollInterval)
 	defer tick.Stop()
 	for {

@@ -108,13 +108,13 @@ func (a *API) handleOpenStream(ctx context.Context, r *httpapi.Request) (*httpap
 		}
 	}
 	for _, name := range req.Topics {
-		if !a.isLocalTopic(name) && name != raftTopic {
+		if !a.isAgentTopic(name) && name != raftTopic {
 			if _, err := a.lookupStateTopic(name); err != nil {
 				return nil, err
 			}
 		}
 	}
-	if err := a.validateToken(ctx, req); err != nil {
+	if err := a.validateTokenIfLocalDC(ctx, req); err != nil {
 		return nil, err
 	}
 	quotas := a.quotasForToken(ctx, req.Token)
@@ -186,9 +186,9 @@ func (a *API) isLocalDatacenter(dc string) bool {
 	return dc == "" || strings.EqualFold(dc, a.Local.Datacenter())
 }
 
-// validateToken fails if a request's token is invalid. A token for another datacenter may be valid only there, so a
+// validateTokenIfLocalDC fails if a request's token is invalid. A token for another datacenter may be valid only there, so a
 // server there checks it.
-func (a *API) validateToken(ctx context.Context, req *Request) error {
+func (a *API) validateTokenIfLocalDC(ctx context.Context, req *Request) error {
 	if !a.isLocalDatacenter(req.Datacenter) {
 		return nil
 	}
@@ -258,8 +258,8 @@ func (a *API) writeStream(ctx context.Context, req *Request, w io.Writer) error 
 	group, ctx := errgroup.WithContext(ctx)
 	for _, name := range req.Topics {
 		switch {
-		case a.isLocalTopic(name) && a.isLocalDatacenter(req.Datacenter):
-			group.Go(func() error { return a.streamLocalTopic(ctx, req.Token, name, o) })
+		case a.isAgentTopic(name) && a.isLocalDatacenter(req.Datacenter):
+			group.Go(func() error { return a.streamAgentTopic(ctx, req.Token, name, o) })
 		default:
 			state.Topics = append(state.Topics, name)
 			if slices.Contains(req.Have, name) {
@@ -279,7 +279,7 @@ func (a *API) writeStream(ctx context.Context, req *Request, w io.Writer) error 
 			return err
 		})
 	}
-	group.Go(func() error { return a.sendHeartbeats(ctx, req, o) })
+	group.Go(func() error { return a.heartbeatAndRecheckToken(ctx, req, o) })
 	err := group.Wait()
 	if err == nil || errors.Is(err, context.Canceled) || errors.Is(err, context.DeadlineExceeded) {
 		return nil
@@ -288,8 +288,8 @@ func (a *API) writeStream(ctx context.Context, req *Request, w io.Writer) error 
 	return nil
 }
 
-// sendHeartbeats sends frames on an idle stream, and closes the stream when its token becomes invalid.
-func (a *API) sendHeartbeats(ctx context.Context, req *Request, o *frameWriter) error {
+// heartbeatAndRecheckToken sends frames on an idle stream, and closes the stream when its token becomes invalid.
+func (a *API) heartbeatAndRecheckToken(ctx context.Context, req *Request, o *frameWriter) error {
 	tick := time.NewTicker(heartbeatInterval)
 	defer tick.Stop()
 	for {
@@ -297,7 +297,7 @@ func (a *API) sendHeartbeats(ctx context.Context, req *Request, o *frameWriter) 
 		case <-ctx.Done():
 			return ctx.Err()
 		case now := <-tick.C:
-			if err := a.validateToken(ctx, req); err != nil {
+			if err := a.validateTokenIfLocalDC(ctx, req); err != nil {
 				return err
 			}
 			if o.isIdle(now) {
@@ -325,17 +325,17 @@ func (a *API) Serve(ctx context.Context, req *Request, send func(lines []byte) e
 	o := &frameWriter{write: send}
 	group, ctx := errgroup.WithContext(ctx)
 	if req.Datacenter != "" {
-		group.Go(func() error { return a.sendHeartbeats(ctx, req, o) }) // so that the agent in the other datacenter gets frames
+		group.Go(func() error { return a.heartbeatAndRecheckToken(ctx, req, o) }) // so that the agent in the other datacenter gets frames
 	}
 	var want []stream.Subscription
 	hidden := authz.CanReadNone(auth, authz.Key, authz.Node, authz.Service)
 	for _, name := range req.Topics {
-		if a.isLocalTopic(name) {
-			group.Go(func() error { return a.streamLocalTopic(ctx, req.Token, name, o) })
+		if a.isAgentTopic(name) {
+			group.Go(func() error { return a.streamAgentTopic(ctx, req.Token, name, o) })
 			continue
 		}
 		if name == raftTopic {
-			group.Go(func() error { return a.streamRaft(ctx, req.Token, o) })
+			group.Go(func() error { return a.streamRaftStatus(ctx, req.Token, o) })
 			continue
 		}
 		t, err := a.lookupStateTopic(name)

@@ -25,8 +25,8 @@ type resolvedChain struct {
 	reached map[string]map[*catalog.Health]bool
 }
 
-// resolveChain compiles a service's discovery chain and counts the instances of its targets.
-func (r *topologyReader) resolveChain(name, datacenter string) (*resolvedChain, error) {
+// compileChainWithCounts compiles a service's discovery chain and counts the instances of its targets.
+func (r *topologyReader) compileChainWithCounts(name, datacenter string) (*resolvedChain, error) {
 	if datacenter == "" {
 		datacenter = r.datacenter
 	}
@@ -47,7 +47,7 @@ func (r *topologyReader) resolveChain(name, datacenter string) (*resolvedChain, 
 		for _, s := range rule.Shares {
 			share := Split{Percent: s.Percent}
 			for _, key := range s.Targets {
-				t, err := r.countTargetInstances(c, found.Targets[key])
+				t, err := r.addTargetInstances(c, found.Targets[key])
 				if err != nil {
 					return nil, err
 				}
@@ -65,8 +65,8 @@ func (r *topologyReader) resolveChain(name, datacenter string) (*resolvedChain, 
 	return c, nil
 }
 
-// countTargetInstances counts the instances of a target, and adds them to c.
-func (r *topologyReader) countTargetInstances(c *resolvedChain, target *discochain.Target) (Target, error) {
+// addTargetInstances counts the instances of a target, and adds them to c.
+func (r *topologyReader) addTargetInstances(c *resolvedChain, target *discochain.Target) (Target, error) {
 	t := Target{Service: target.Service, Subset: target.ServiceSubset, Peer: target.Peer, mode: target.MeshGateway.Mode}
 	if target.Peer == "" && target.Datacenter != r.datacenter {
 		t.Datacenter = target.Datacenter
@@ -96,7 +96,7 @@ func (r *topologyReader) countTargetInstances(c *resolvedChain, target *discocha
 			continue
 		}
 		t.Instances++
-		usable := h.Passing() || !target.Subset.OnlyPassing && isHealthy(h)
+		usable := h.Passing() || !target.Subset.OnlyPassing && isPassingOrWarning(h)
 		if usable {
 			t.Healthy++
 		}

@@ -14,9 +14,9 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/shellquote"
 )
 
-// checkGatewayRoute checks that an ingress or API gateway has a listener or a route for the destination. kind is the
+// diagnoseGatewayRoute checks that an ingress or API gateway has a listener or a route for the destination. kind is the
 // gateway's kind.
-func (r *topologyReader) checkGatewayRoute(c *Connection, kind string) (Step, error) {
+func (r *topologyReader) diagnoseGatewayRoute(c *Connection, kind string) (Step, error) {
 	s := Step{Check: CheckUpstream}
 	name := cmp.Or(c.Upstream, c.To)
 	if kind == entry.KindAPIGateway {
@@ -50,19 +50,19 @@ func (r *topologyReader) supportsProxylessGRPC(c *Connection) (bool, error) {
 	if err != nil || to.native {
 		return err == nil, err
 	}
-	chain, err := r.resolveChain(cmp.Or(c.Upstream, c.To), c.Datacenter)
+	chain, err := r.compileChainWithCounts(cmp.Or(c.Upstream, c.To), c.Datacenter)
 	return err == nil && chain.Protocol == "grpc", err
 }
 
-// checkCrossDCGateways checks the local mesh gateways if traffic to another datacenter needs them.
-func (r *topologyReader) checkCrossDCGateways(c *Connection) ([]Step, error) {
-	chain, err := r.resolveChain(cmp.Or(c.Upstream, c.To), c.Datacenter)
+// diagnoseCrossDCGateways checks the local mesh gateways if traffic to another datacenter needs them.
+func (r *topologyReader) diagnoseCrossDCGateways(c *Connection) ([]Step, error) {
+	chain, err := r.compileChainWithCounts(cmp.Or(c.Upstream, c.To), c.Datacenter)
 	if err != nil || chain.countHealthy(c.To) > 0 {
 		return nil, err
 	}
 	for _, t := range chain.targetsForService(c.To) {
 		if t.Datacenter != "" && cmp.Or(c.mode, t.mode) == modeLocal {
-			return r.checkLocalMeshGateways()
+			return r.diagnoseLocalMeshGateways()
 		}
 	}
 	return nil, nil
@@ -72,21 +72,21 @@ func (r *topologyReader) checkCrossDCGateways(c *Connection) ([]Step, error) {
 // first.
 const modeLocal = "local"
 
-func (r *topologyReader) checkLocalMeshGateways() ([]Step, error) {
+func (r *topologyReader) diagnoseLocalMeshGateways() ([]Step, error) {
 	all, err := r.readInstances(catalog.Target{Gateways: true})
 	s := Step{Check: CheckGateway}
 	if len(all) == 0 {
 		s.Text, s.Command = "the calls need a mesh gateway in datacenter "+r.datacenter+", which has none", shellquote.FormatCommand("connect proxy -gateway=mesh -register")
 		return []Step{s}, err
 	}
-	return []Step{checkGatewayHealth(all, "mesh gateway", "datacenter "+r.datacenter)}, err
+	return []Step{diagnoseGatewayHealth(all, "mesh gateway", "datacenter "+r.datacenter)}, err
 }
 
-// checkGatewayHealth checks that one of several gateways is healthy.
-func checkGatewayHealth(all []catalog.Health, label, owner string) Step {
+// diagnoseGatewayHealth checks that one of several gateways is healthy.
+func diagnoseGatewayHealth(all []catalog.Health, label, owner string) Step {
 	up := 0
 	for i := range all {
-		if isHealthy(&all[i]) {
+		if isPassingOrWarning(&all[i]) {
 			up++
 		}
 	}
@@ -97,12 +97,12 @@ func checkGatewayHealth(all []catalog.Health, label, owner string) Step {
 	return s
 }
 
-// checkImportedService checks what is known locally about a peer's service.
-func (r *topologyReader) checkImportedService(c *Connection) ([]Step, error) {
+// diagnoseImportedService checks what is known locally about a peer's service.
+func (r *topologyReader) diagnoseImportedService(c *Connection) ([]Step, error) {
 	var steps []Step
 	if c.mode == modeLocal {
 		var err error
-		if steps, err = r.checkLocalMeshGateways(); err != nil {
+		if steps, err = r.diagnoseLocalMeshGateways(); err != nil {
 			return nil, err
 		}
 	}
@@ -135,8 +135,8 @@ func (r *topologyReader) checkImportedService(c *Connection) ([]Step, error) {
 	return append(steps, s), nil
 }
 
-// checkExportedService checks that a service is exported to a peer, and that the peer can reach it.
-func (r *topologyReader) checkExportedService(c *Connection) ([]Step, error) {
+// diagnoseExportedService checks that a service is exported to a peer, and that the peer can reach it.
+func (r *topologyReader) diagnoseExportedService(c *Connection) ([]Step, error) {
 	all, res, err := peering.ExportedServices(r.ws, r.tx)
 	if err != nil {
 		return nil, err
@@ -150,12 +150,12 @@ func (r *topologyReader) checkExportedService(c *Connection) ([]Step, error) {
 		s.Text = c.To + " is not exported to the cluster " + c.Peer
 		s.Command = shellquote.FormatCommand("services export -name=" + shellquote.Quote(c.To) + " -consumer-peers=" + shellquote.Quote(c.Peer))
 	}
-	steps, err := r.checkLocalMeshGateways()
+	steps, err := r.diagnoseLocalMeshGateways()
 	return append([]Step{s}, steps...), err
 }
 
-// checkExternalService checks the terminating gateways of a service outside the mesh, and its instances.
-func (r *topologyReader) checkExternalService(c *Connection, to *serviceInstances) ([]Step, error) {
+// diagnoseExternalService checks the terminating gateways of a service outside the mesh, and its instances.
+func (r *topologyReader) diagnoseExternalService(c *Connection, to *serviceInstances) ([]Step, error) {
 	if len(to.endpoints) == 0 {
 		return []Step{{
 			Check:   CheckGateway,
@@ -166,7 +166,7 @@ func (r *topologyReader) checkExternalService(c *Connection, to *serviceInstance
 	s := Step{Check: CheckDestination}
 	up := 0
 	for i := range to.nonMesh {
-		if isHealthy(&to.nonMesh[i]) {
+		if isPassingOrWarning(&to.nonMesh[i]) {
 			up++
 		}
 	}
@@ -181,5 +181,5 @@ func (r *topologyReader) checkExternalService(c *Connection, to *serviceInstance
 			s.Command = shellquote.FormatCommand("why", c.To)
 		}
 	}
-	return []Step{checkGatewayHealth(to.endpoints, "terminating gateway", c.To), s}, nil
+	return []Step{diagnoseGatewayHealth(to.endpoints, "terminating gateway", c.To), s}, nil
 }

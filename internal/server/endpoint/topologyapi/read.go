@@ -40,24 +40,24 @@ type topologyReader struct {
 // connectionID identifies a connection by its other service, which is the source or the destination.
 type connectionID struct{ from, to, peer, upstream, datacenter string }
 
-// readTopology returns the topology. If to is not "", it includes the connections to that service.
-func (r *topologyReader) readTopology(to string) (*Topology, error) {
+// readTopology returns the topology. If extraDestination is not "", it includes the connections to that service.
+func (r *topologyReader) readTopology(extraDestination string) (*Topology, error) {
 	r.intentions, r.chains, r.services, r.connections = map[string][]intention.Intention{}, map[chainID]*resolvedChain{}, map[string]*serviceInstances{}, map[connectionID]*Connection{}
 	t := &Topology{Service: r.service, Proxies: []Proxy{}, Chains: map[string]*Chain{}}
-	if err := r.readIntentions(); err != nil {
+	if err := r.loadIntentions(); err != nil {
 		return nil, err
 	}
-	if err := r.readUpstreams(); err != nil {
+	if err := r.addDeclaredUpstreams(); err != nil {
 		return nil, err
 	}
-	if to != "" && to != r.service {
-		if err := r.addUpstream(upstream{DestinationName: to}, nil); err != nil {
+	if extraDestination != "" && extraDestination != r.service {
+		if err := r.addUpstreamConnections(upstream{DestinationName: extraDestination}, nil); err != nil {
 			return nil, err
 		}
 	}
 	r.addIntentionConnections()
 	for _, c := range r.connections {
-		if err := r.evaluateConnection(c); err != nil {
+		if err := r.diagnoseConnection(c); err != nil {
 			return nil, err
 		}
 		t.Connections = append(t.Connections, c)
@@ -69,7 +69,7 @@ func (r *topologyReader) readTopology(to string) (*Topology, error) {
 		if !r.canRead(authz.Service, name) {
 			continue // an upstream may have the name of a hidden service that leads to another one
 		}
-		c, err := r.resolveChain(name, "")
+		c, err := r.compileChainWithCounts(name, "")
 		if err != nil {
 			return nil, err
 		}
@@ -115,8 +115,8 @@ func (r *topologyReader) chainNames(conns []*Connection) []string {
 	return slices.Compact(names)
 }
 
-// readIntentions reads all intentions. It also watches all other configuration entries.
-func (r *topologyReader) readIntentions() error {
+// loadIntentions reads all intentions. It also watches all other configuration entries.
+func (r *topologyReader) loadIntentions() error {
 	rows, res, err := configentry.List(r.ws, r.tx, "")
 	if err != nil {
 		return err
@@ -173,8 +173,8 @@ func parseProxySettings(s *catalog.Service) (p proxySettings) {
 	return p
 }
 
-// readUpstreams adds the connections that proxies declare as upstreams: the service's own, and those that lead to it.
-func (r *topologyReader) readUpstreams() error {
+// addDeclaredUpstreams adds the connections that proxies declare as upstreams: the service's own, and those that lead to it.
+func (r *topologyReader) addDeclaredUpstreams() error {
 	services, res, err := catalog.Services(r.ws, r.tx)
 	if err != nil {
 		return err
@@ -194,7 +194,7 @@ func (r *topologyReader) readUpstreams() error {
 			if u.DestinationType == api.UpstreamTypePreparedQuery || u.DestinationName == AllServices || !isSelf && (!leads || u.DestinationPeer != "") {
 				continue
 			}
-			if err := r.addUpstream(u, s); err != nil {
+			if err := r.addUpstreamConnections(u, s); err != nil {
 				return err
 			}
 		}
@@ -202,9 +202,9 @@ func (r *topologyReader) readUpstreams() error {
 	return nil
 }
 
-// addUpstream adds the connections for a proxy's upstream: one for each service that it routes to. Without a proxy,
+// addUpstreamConnections adds the connections for a proxy's upstream: one for each service that it routes to. Without a proxy,
 // they are the connections that the service could make. Connections between other services are left out.
-func (r *topologyReader) addUpstream(u upstream, proxy *catalog.Service) error {
+func (r *topologyReader) addUpstreamConnections(u upstream, proxy *catalog.Service) error {
 	from := r.service
 	if proxy != nil && !strings.EqualFold(proxy.Destination, r.service) {
 		from = proxy.Destination
@@ -215,7 +215,7 @@ func (r *topologyReader) addUpstream(u upstream, proxy *catalog.Service) error {
 		r.addConnection(conn, proxy)
 		return nil
 	}
-	c, err := r.resolveChain(u.DestinationName, u.Datacenter)
+	c, err := r.compileChainWithCounts(u.DestinationName, u.Datacenter)
 	if err != nil {
 		return err
 	}
@@ -344,7 +344,7 @@ func (r *topologyReader) loadServiceInstances(name string) (*serviceInstances, e
 	}
 	for i := range s.proxies {
 		h := &s.proxies[i]
-		if isHealthy(h) {
+		if isPassingOrWarning(h) {
 			s.healthy++
 		}
 		s.native = s.native || h.Service.ConnectNative
@@ -365,7 +365,7 @@ func (r *topologyReader) loadServiceInstances(name string) (*serviceInstances, e
 	if kind := s.nonMesh[0].Service.Kind; kind == entry.KindIngressGateway || kind == entry.KindAPIGateway {
 		s.gatewayKind, s.proxies, s.nonMesh = kind, s.nonMesh, nil
 		for i := range s.proxies {
-			if isHealthy(&s.proxies[i]) {
+			if isPassingOrWarning(&s.proxies[i]) {
 				s.healthy++
 			}
 		}

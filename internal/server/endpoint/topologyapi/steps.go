@@ -11,10 +11,10 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/shellquote"
 )
 
-// evaluateConnection sets a connection's result and steps.
-func (r *topologyReader) evaluateConnection(c *Connection) error {
+// diagnoseConnection sets a connection's result and steps.
+func (r *topologyReader) diagnoseConnection(c *Connection) error {
 	if c.Peer != "" && c.From == r.service {
-		return r.buildSteps(c, nil)
+		return r.setDiagnosticSteps(c, nil)
 	}
 	i := r.findIntention(c.From, c.Peer, c.To)
 	switch {
@@ -30,15 +30,15 @@ func (r *topologyReader) evaluateConnection(c *Connection) error {
 	if i != nil && r.canReadIntention(i) {
 		c.Intention = &IntentionRef{Source: i.SourceName, Peer: i.SourcePeer, Destination: i.DestinationName}
 	}
-	return r.buildSteps(c, i)
+	return r.setDiagnosticSteps(c, i)
 }
 
-// buildSteps sets the steps of a connection that is governed by intention i, or by the default if i is nil.
-func (r *topologyReader) buildSteps(c *Connection, i *intention.Intention) error {
+// setDiagnosticSteps sets the steps of a connection that is governed by intention i, or by the default if i is nil.
+func (r *topologyReader) setDiagnosticSteps(c *Connection, i *intention.Intention) error {
 	c.Steps = []Step{}
 	if c.From == AllServices || c.To == AllServices {
 		if c.Result != "" {
-			c.Steps = append(c.Steps, checkIntention(c, i, false))
+			c.Steps = append(c.Steps, diagnoseIntention(c, i, false))
 		}
 		return nil
 	}
@@ -50,16 +50,16 @@ func (r *topologyReader) buildSteps(c *Connection, i *intention.Intention) error
 			return err
 		}
 	}
-	checks := []func(*Connection) ([]Step, error){r.checkDownstream, r.checkCrossDCGateways, r.checkDestination}
+	checks := []func(*Connection) ([]Step, error){r.diagnoseDownstream, r.diagnoseCrossDCGateways, r.diagnoseDestination}
 	switch {
 	case outgoing:
-		checks = []func(*Connection) ([]Step, error){r.checkDownstream, r.checkImportedService}
+		checks = []func(*Connection) ([]Step, error){r.diagnoseDownstream, r.diagnoseImportedService}
 	case c.Peer != "":
-		checks = []func(*Connection) ([]Step, error){r.checkExportedService, r.checkDestination}
+		checks = []func(*Connection) ([]Step, error){r.diagnoseExportedService, r.diagnoseDestination}
 	}
 	for n, check := range checks {
 		if n == 1 && c.Result != "" {
-			c.Steps = append(c.Steps, checkIntention(c, i, to.native))
+			c.Steps = append(c.Steps, diagnoseIntention(c, i, to.native))
 		}
 		more, err := check(c)
 		if err != nil {
@@ -70,15 +70,15 @@ func (r *topologyReader) buildSteps(c *Connection, i *intention.Intention) error
 	return nil
 }
 
-// checkDownstream checks that the downstream is in the mesh and has a way to connect to the destination.
-func (r *topologyReader) checkDownstream(c *Connection) ([]Step, error) {
+// diagnoseDownstream checks that the downstream is in the mesh and has a way to connect to the destination.
+func (r *topologyReader) diagnoseDownstream(c *Connection) ([]Step, error) {
 	from, err := r.loadServiceInstances(c.From)
 	if err != nil {
 		return nil, err
 	}
 	if from.gatewayKind != "" {
-		s, err := r.checkGatewayRoute(c, from.gatewayKind)
-		return []Step{checkInMesh(c, from), s}, err
+		s, err := r.diagnoseGatewayRoute(c, from.gatewayKind)
+		return []Step{diagnoseSourceInMesh(c, from), s}, err
 	}
 	if len(from.proxies) == 0 && c.Peer == "" {
 		grpc, err := r.supportsProxylessGRPC(c)
@@ -89,11 +89,11 @@ func (r *topologyReader) checkDownstream(c *Connection) ([]Step, error) {
 			}, err
 		}
 	}
-	return []Step{checkInMesh(c, from), checkUpstream(c, from)}, nil
+	return []Step{diagnoseSourceInMesh(c, from), diagnoseUpstreamConfig(c, from)}, nil
 }
 
-// checkInMesh checks that the downstream is in the mesh.
-func checkInMesh(c *Connection, from *serviceInstances) Step {
+// diagnoseSourceInMesh checks that the downstream is in the mesh.
+func diagnoseSourceInMesh(c *Connection, from *serviceInstances) Step {
 	s := Step{Check: CheckSource}
 	label := "proxy"
 	if from.native || from.gatewayKind != "" {
@@ -132,8 +132,8 @@ func formatHealthSummary(healthy, all int, label, service string) string {
 	return fmt.Sprintf("%d of %d %s of %s are healthy", healthy, all, plural, service)
 }
 
-// checkUpstream checks that the downstream has a way to connect to the destination.
-func checkUpstream(c *Connection, from *serviceInstances) Step {
+// diagnoseUpstreamConfig checks that the downstream has a way to connect to the destination.
+func diagnoseUpstreamConfig(c *Connection, from *serviceInstances) Step {
 	name := cmp.Or(c.Upstream, c.To)
 	s := Step{Check: CheckUpstream, OK: true}
 	switch {
@@ -152,9 +152,9 @@ func checkUpstream(c *Connection, from *serviceInstances) Step {
 	return s
 }
 
-// checkIntention checks the intentions. native reports whether the destination enforces them itself, instead of a
+// diagnoseIntention checks the intentions. native reports whether the destination enforces them itself, instead of a
 // proxy.
-func checkIntention(c *Connection, i *intention.Intention, native bool) Step {
+func diagnoseIntention(c *Connection, i *intention.Intention, native bool) Step {
 	s := Step{Check: CheckIntention, OK: c.Result != ResultDeny}
 	by := "the default of the cluster"
 	switch {
@@ -202,10 +202,10 @@ func (r *IntentionRef) String() string {
 	return source + " => " + r.Destination
 }
 
-// checkDestination checks that the traffic reaches a healthy instance.
-func (r *topologyReader) checkDestination(c *Connection) ([]Step, error) {
+// diagnoseDestination checks that the traffic reaches a healthy instance.
+func (r *topologyReader) diagnoseDestination(c *Connection) ([]Step, error) {
 	s := Step{Check: CheckDestination}
-	chain, err := r.resolveChain(cmp.Or(c.Upstream, c.To), c.Datacenter)
+	chain, err := r.compileChainWithCounts(cmp.Or(c.Upstream, c.To), c.Datacenter)
 	if err != nil {
 		return nil, err
 	}
@@ -228,7 +228,7 @@ func (r *topologyReader) checkDestination(c *Connection) ([]Step, error) {
 	}
 	switch {
 	case len(to.proxies) == 0 && len(to.terminatingGateways) > 0 && remoteDC == "":
-		return r.checkExternalService(c, to)
+		return r.diagnoseExternalService(c, to)
 	case healthy > 0:
 		s.OK, s.Text = true, formatHealthSummary(healthy, instances, "instance", c.To)
 	case remoteDC != "":
@@ -251,9 +251,9 @@ func (r *topologyReader) checkDestination(c *Connection) ([]Step, error) {
 }
 
 // countWorkingEndpoints returns the number of reached endpoints that are usable and lead to a healthy instance: a
-// sidecar without an alias check passes while its instance fails. proxy is the service name of a proxy that is itself
-// failing, or "".
-func (r *topologyReader) countWorkingEndpoints(service string, to *serviceInstances, reached map[*catalog.Health]bool) (working int, proxy string, err error) {
+// sidecar without an alias check passes while its instance fails. failingProxy is the service name of a proxy that is
+// itself failing, or "".
+func (r *topologyReader) countWorkingEndpoints(service string, to *serviceInstances, reached map[*catalog.Health]bool) (working int, failingProxy string, err error) {
 	instances, err := r.readInstances(catalog.Target{Service: service})
 	if err != nil {
 		return 0, "", err
@@ -263,7 +263,7 @@ func (r *topologyReader) countWorkingEndpoints(service string, to *serviceInstan
 	for i := range instances {
 		h := &instances[i]
 		for _, p := range []place{{h.Node.Node, h.Service.ID}, {node: h.Node.Node}} {
-			up[p] = up[p] || isHealthy(h)
+			up[p] = up[p] || isPassingOrWarning(h)
 		}
 	}
 	for i := range to.endpoints {
@@ -275,9 +275,9 @@ func (r *topologyReader) countWorkingEndpoints(service string, to *serviceInstan
 		case !isReached, isProxy && registered && !instanceUp:
 		case usable:
 			working++
-		case isProxy && !isHealthy(h):
-			proxy = cmp.Or(proxy, h.Service.Service)
+		case isProxy && !isPassingOrWarning(h):
+			failingProxy = cmp.Or(failingProxy, h.Service.Service)
 		}
 	}
-	return working, proxy, nil
+	return working, failingProxy, nil
 }

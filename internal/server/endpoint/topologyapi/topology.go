@@ -139,8 +139,8 @@ type Target struct {
 // isRemote reports whether the instances are in another datacenter or cluster, so that they are not counted.
 func (t *Target) isRemote() bool { return t.Datacenter != "" || t.Peer != "" }
 
-// isHealthy reports whether proxies send traffic to an instance: none of its checks is critical.
-func isHealthy(h *catalog.Health) bool {
+// isPassingOrWarning reports whether proxies send traffic to an instance: none of its checks is critical.
+func isPassingOrWarning(h *catalog.Health) bool {
 	for _, c := range h.Checks {
 		if c.Status != api.Passing && c.Status != api.Warning {
 			return false

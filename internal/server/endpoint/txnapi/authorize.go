@@ -48,8 +48,8 @@ func authorizeTxn(tx *store.Txn, auth authz.Authorizer, scope *catalog.Scope, op
 	return p, nil
 }
 
-func (p *authorizedTxn) authorizeOp(tx *store.Txn, i int) error {
-	o := p.requested[i]
+func (p *authorizedTxn) authorizeOp(tx *store.Txn, opIndex int) error {
+	o := p.requested[opIndex]
 	switch err := o.Validate(); {
 	case err != nil && isReadOnly(p.requested):
 		return nil // reported together with the errors of the other reads
@@ -58,29 +58,31 @@ func (p *authorizedTxn) authorizeOp(tx *store.Txn, i int) error {
 	case o.On == txn.Nothing:
 		return nil
 	case o.On == txn.Key:
-		return p.authorizeKey(i)
+		return p.authorizeKVOp(opIndex)
 	case o.IsReadOnly():
-		return p.authorizeGet(tx, i)
+		return p.authorizeCatalogRead(tx, opIndex)
 	default:
-		return p.authorizeCatalogWrite(tx, i)
+		return p.authorizeCatalogWrite(tx, opIndex)
 	}
 }
 
-// dropRead replaces a read with a no-op.
-func (p *authorizedTxn) dropRead(i int) { p.ops[i], p.filtered = &txn.Op{}, true }
+// replaceReadWithNoop replaces a read with a no-op.
+func (p *authorizedTxn) replaceReadWithNoop(opIndex int) {
+	p.ops[opIndex], p.filtered = &txn.Op{}, true
+}
 
-func (p *authorizedTxn) authorizeKey(i int) error {
-	o := p.requested[i]
+func (p *authorizedTxn) authorizeKVOp(opIndex int) error {
+	o := p.requested[opIndex]
 	access, allow := authz.Write, p.auth.Allow
 	switch o.Verb {
 	case txn.Get, txn.GetOrEmpty:
 		if !p.auth.Allow(authz.Key, o.Key, authz.Read) {
-			p.dropRead(i)
+			p.replaceReadWithNoop(opIndex)
 		}
 		return nil
 	case txn.GetTree:
 		if !authz.AllowAnyBelow(p.auth, authz.Key, o.Key, authz.Read) {
-			p.dropRead(i)
+			p.replaceReadWithNoop(opIndex)
 		}
 		return nil
 	case txn.CheckIndex, txn.CheckSession:
@@ -95,39 +97,39 @@ func (p *authorizedTxn) authorizeKey(i int) error {
 	return nil
 }
 
-// authorizeGet authorizes the read of a node, service or check. A node that is requested by name is treated like a key.
+// authorizeCatalogRead authorizes the read of a node, service or check. A node that is requested by name is treated like a key.
 // The owner of other objects is known only if they exist, so one that the token cannot read is reported as missing.
-func (p *authorizedTxn) authorizeGet(tx *store.Txn, i int) error {
-	o := p.requested[i]
+func (p *authorizedTxn) authorizeCatalogRead(tx *store.Txn, opIndex int) error {
+	o := p.requested[opIndex]
 	if validateCatalogOp(o) != nil {
-		p.failRead(i)
+		p.replaceReadWithNotFound(opIndex)
 		return nil
 	}
 	if o.On == txn.Node && o.Node.ID == "" {
 		if !p.auth.Allow(authz.Node, o.Node.Node, authz.Read) {
-			p.dropRead(i)
+			p.replaceReadWithNoop(opIndex)
 		}
 		return nil
 	}
 	found, err := o.ExistingObject(tx)
 	if err == nil && !canReadResult(p.auth, &found) {
-		p.failRead(i)
+		p.replaceReadWithNotFound(opIndex)
 	}
 	return err
 }
 
-// failRead replaces a read with one that fails when it runs, like the read of a missing object: an up-front rejection
+// replaceReadWithNotFound replaces a read with one that fails when it runs, like the read of a missing object: an up-front rejection
 // could be told apart by the errors of the other operations.
-func (p *authorizedTxn) failRead(i int) {
-	p.ops[i] = &txn.Op{
+func (p *authorizedTxn) replaceReadWithNotFound(opIndex int) {
+	p.ops[opIndex] = &txn.Op{
 		On:   txn.Node,
 		Verb: txn.Get,
 		Node: &catalog.Node{}, // no node has an empty name
 	}
 }
 
-// restoreErrors gives the reads that failRead replaced the errors of the requested operations.
-func (p *authorizedTxn) restoreErrors(failed txn.Errors) txn.Errors {
+// rewriteMaskedReadErrors gives the reads that replaceReadWithNotFound replaced the errors of the requested operations.
+func (p *authorizedTxn) rewriteMaskedReadErrors(failed txn.Errors) txn.Errors {
 	for i, e := range failed {
 		if o := p.requested[e.OpIndex]; o != p.ops[e.OpIndex] {
 			failed[i].What = cmp.Or(validateCatalogOp(o), o.NotFoundError()).Error()
@@ -136,8 +138,8 @@ func (p *authorizedTxn) restoreErrors(failed txn.Errors) txn.Errors {
 	return failed
 }
 
-func (p *authorizedTxn) authorizeCatalogWrite(tx *store.Txn, i int) error {
-	o := p.requested[i]
+func (p *authorizedTxn) authorizeCatalogWrite(tx *store.Txn, opIndex int) error {
+	o := p.requested[opIndex]
 	if err := validateCatalogOp(o); err != nil {
 		return err
 	}
@@ -151,7 +153,7 @@ func (p *authorizedTxn) authorizeCatalogWrite(tx *store.Txn, i int) error {
 		return err
 	}
 	for _, e := range effects {
-		if e.Missing && e.Requested.Service && registersService(p.requested[:i], nodeNameForOp(o), e.Requested.Name) {
+		if e.Missing && e.Requested.Service && registersService(p.requested[:opIndex], nodeNameForOp(o), e.Requested.Name) {
 			continue
 		}
 		if err := catalogapi.AuthorizeEffect(p.auth, e, p.scope); err != nil {

@@ -85,9 +85,9 @@ func wrapParseError(err error) error {
 	return failure.Newf(failure.BadRequest, "Failed to parse body: %w", err)
 }
 
-// routeByAccess returns where a transaction runs: on any server if it is read-only, otherwise on the leader. Any server
+// leaderUnlessReadOnly returns where a transaction runs: on any server if it is read-only, otherwise on the leader. Any server
 // rejects a body that cannot be parsed.
-func (a *txnAPI) routeByAccess(r *httpapi.Request) httpapi.Placement {
+func (a *txnAPI) leaderUnlessReadOnly(r *httpapi.Request) httpapi.Placement {
 	ops, _ := a.decodeOperations(r.Body)
 	for i := range ops {
 		if o := (&txn.Op{}); ops[i].setObjectAndVerb(o) && !o.IsReadOnly() {

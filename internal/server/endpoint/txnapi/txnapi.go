@@ -49,7 +49,7 @@ type txnAPI struct {
 func New(d endpoint.Deps, c Config) endpoint.Endpoint {
 	a := &txnAPI{d, c}
 	return endpoint.Endpoint{Routes: []httpapi.Route{{
-		Method: http.MethodPut, Pattern: "/v1/txn", Where: httpapi.Leader, WhereOf: a.routeByAccess, Handle: a.handleApplyTxn,
+		Method: http.MethodPut, Pattern: "/v1/txn", Where: httpapi.Leader, WhereOf: a.leaderUnlessReadOnly, Handle: a.handleApplyTxn,
 		Permissions: authz.PermissionsFor(authz.Read, authz.Key, authz.Service, authz.Node),
 		MaxBody:     int64(max(c.MaxBytes, c.MaxValueBytes)), MaxBodyKey: "limits.txn_max_req_len",
 	}}}
@@ -84,7 +84,7 @@ func (a *txnAPI) handleApplyTxn(ctx context.Context, r *httpapi.Request) (*httpa
 		return a.serveReadOnlyTxn(ctx, r, auth, ops)
 	}
 	results, err := catalogapi.RetryOutOfScope(func(scope *catalog.Scope) (any, error) {
-		return a.applyWriteTxn(ctx, auth, scope, ops)
+		return a.authorizeAndApplyTxn(ctx, auth, scope, ops)
 	})
 	if failed, ok := errors.AsType[txn.Errors](err); ok {
 		return &httpapi.Response{Status: http.StatusConflict, Body: txnResponse{Errors: failed}}, nil
@@ -94,13 +94,13 @@ func (a *txnAPI) handleApplyTxn(ctx context.Context, r *httpapi.Request) (*httpa
 	}
 	a.notifyAgentsOfRemovals(ops)
 	all, _ := results.([]txn.Result)
-	shown, _ := filterResults(r, auth, all)
+	shown, _ := convertReadableResults(r, auth, all)
 	return &httpapi.Response{Body: txnResponse{Results: shown}}, nil
 }
 
-// applyWriteTxn authorizes and applies operations. Its result is a []txn.Result. It fails with txn.Errors if operations were
+// authorizeAndApplyTxn authorizes and applies operations. Its result is a []txn.Result. It fails with txn.Errors if operations were
 // rejected or failed.
-func (a *txnAPI) applyWriteTxn(ctx context.Context, auth authz.Authorizer, scope *catalog.Scope, ops []*txn.Op) (any, error) {
+func (a *txnAPI) authorizeAndApplyTxn(ctx context.Context, auth authz.Authorizer, scope *catalog.Scope, ops []*txn.Op) (any, error) {
 	var p *authorizedTxn
 	// A stale read is enough, because Apply checks the scope again.
 	_, err := a.Reader.Read(ctx, query.Options{Mode: query.Stale}, func(_ store.WatchSet, tx *store.Txn) (_ query.Result, err error) {
@@ -113,12 +113,12 @@ func (a *txnAPI) applyWriteTxn(ctx context.Context, auth authz.Authorizer, scope
 	if len(p.rejected) > 0 {
 		return nil, p.rejected
 	}
-	if err := a.completeCatalogOps(ctx, p.ops); err != nil {
+	if err := a.fillLeaderOnlyFields(ctx, p.ops); err != nil {
 		return nil, err
 	}
 	results, err := a.proposeTxn(ctx, scope, &txn.Txn{Ops: p.ops, At: time.Now().Unix()})
 	if failed, ok := errors.AsType[txn.Errors](err); ok {
-		return nil, p.restoreErrors(failed)
+		return nil, p.rewriteMaskedReadErrors(failed)
 	}
 	return results, err
 }
@@ -136,8 +136,8 @@ func (a *txnAPI) proposeTxn(ctx context.Context, scope *catalog.Scope, t *txn.Tx
 	return a.Applier.Apply(ctx, txn.TypeApply, t)
 }
 
-// completeCatalogOps adds what only the leader knows to the operations that write the catalog.
-func (a *txnAPI) completeCatalogOps(ctx context.Context, ops []*txn.Op) error {
+// fillLeaderOnlyFields adds what only the leader knows to the operations that write the catalog.
+func (a *txnAPI) fillLeaderOnlyFields(ctx context.Context, ops []*txn.Op) error {
 	for _, o := range ops {
 		if a.Member != nil && o.WritesCatalog() {
 			_, address, _ := a.Member(nodeNameForOp(o))
@@ -163,7 +163,7 @@ func (a *txnAPI) serveReadOnlyTxn(ctx context.Context, r *httpapi.Request, auth 
 		}
 		if failed = p.rejected; len(failed) == 0 {
 			if found, err = txn.ReadOps(tx, p.ops); errors.As(err, &failed) {
-				failed, err = p.restoreErrors(failed), nil
+				failed, err = p.rewriteMaskedReadErrors(failed), nil
 			}
 		}
 		return query.Result{Index: 1, Found: true}, err
@@ -180,15 +180,15 @@ func (a *txnAPI) serveReadOnlyTxn(ctx context.Context, r *httpapi.Request, auth 
 	if len(failed) > 0 {
 		resp.Status = http.StatusConflict
 	} else {
-		body.Results, body.ResultsFilteredByACLs = filterResults(r, auth, found)
+		body.Results, body.ResultsFilteredByACLs = convertReadableResults(r, auth, found)
 		body.ResultsFilteredByACLs = body.ResultsFilteredByACLs || p.filtered
 	}
 	resp.Body = body
 	return resp, nil
 }
 
-// filterResults converts the results that the token is allowed to read. filtered is true if there are others.
-func filterResults(r *httpapi.Request, auth authz.Authorizer, results []txn.Result) (shown []opResult, filtered bool) {
+// convertReadableResults converts the results that the token is allowed to read. filtered is true if there are others.
+func convertReadableResults(r *httpapi.Request, auth authz.Authorizer, results []txn.Result) (shown []opResult, filtered bool) {
 	shown = make([]opResult, 0, len(results)) // an empty list is [], not null
 	for i := range results {
 		x := &results[i]

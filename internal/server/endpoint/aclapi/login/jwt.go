@@ -43,7 +43,7 @@ func (l *leeway) UnmarshalJSON(b []byte) error {
 	return err
 }
 
-func parseJWTMethod(config []byte) (method, error) {
+func parseJWTMethod(config []byte) (authenticator, error) {
 	m := &jwtMethod{}
 	if err := decodeStrict(config, m); err != nil {
 		return nil, err

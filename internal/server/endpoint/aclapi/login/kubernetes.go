@@ -32,7 +32,7 @@ type kubernetesMethod struct {
 	client *http.Client
 }
 
-func parseKubernetesMethod(config []byte) (method, error) {
+func parseKubernetesMethod(config []byte) (authenticator, error) {
 	m := &kubernetesMethod{}
 	if err := decodeStrict(config, m); err != nil {
 		return nil, err

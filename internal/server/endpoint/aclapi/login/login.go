@@ -27,10 +27,10 @@ const (
 )
 
 // methodParsers maps each auth method type to its config parser.
-var methodParsers = map[string]func(config []byte) (method, error){JWT: parseJWTMethod, Kubernetes: parseKubernetesMethod}
+var methodParsers = map[string]func(config []byte) (authenticator, error){JWT: parseJWTMethod, Kubernetes: parseKubernetesMethod}
 
-// method is an auth method that is ready for logins.
-type method interface {
+// authenticator is an auth method that is ready for logins.
+type authenticator interface {
 	// authenticate returns the attributes of the client. It fails if the bearer token is not valid.
 	authenticate(ctx context.Context, bearerToken string) (*Identity, error)
 	// attributeNames returns the attributes that binding rules can interpolate.
@@ -63,8 +63,8 @@ func (i *Identity) interpolationValues() map[string]string {
 	return all
 }
 
-func parseMethod(typ string, config []byte) (method, error) {
-	parse, ok := methodParsers[typ]
+func newAuthenticator(methodType string, config []byte) (authenticator, error) {
+	parse, ok := methodParsers[methodType]
 	if !ok {
 		return nil, fmt.Errorf("Type should be one of: [%s %s]", JWT, Kubernetes) //nolint:staticcheck // Consul's text
 	}
@@ -76,7 +76,7 @@ func ParseConfig(typ string, config []byte) ([]byte, error) {
 	if len(config) == 0 || string(config) == "null" {
 		config = []byte("{}")
 	}
-	if _, err := parseMethod(typ, config); err != nil {
+	if _, err := newAuthenticator(typ, config); err != nil {
 		return nil, err
 	}
 	var fields map[string]json.RawMessage
@@ -110,7 +110,7 @@ const (
 
 // ValidateRule validates a binding rule for auth method m.
 func ValidateRule(m *acl.AuthMethod, r *acl.BindingRule) error {
-	parsed, err := parseMethod(m.Type, m.Config)
+	parsed, err := newAuthenticator(m.Type, m.Config)
 	if err != nil {
 		return err
 	}
@@ -143,7 +143,7 @@ func ValidateRule(m *acl.AuthMethod, r *acl.BindingRule) error {
 
 // Authenticate validates a login's bearer token and returns the client's identity.
 func Authenticate(ctx context.Context, m *acl.AuthMethod, bearerToken string) (*Identity, error) {
-	parsed, err := parseMethod(m.Type, m.Config)
+	parsed, err := newAuthenticator(m.Type, m.Config)
 	if err != nil {
 		return nil, err
 	}

@@ -78,7 +78,7 @@ func (i *issuer) signToken(t *testing.T, changes map[string]any) string {
 	return text
 }
 
-func method(t *testing.T, typ string, settings map[string]any) *acl.AuthMethod {
+func authenticator(t *testing.T, typ string, settings map[string]any) *acl.AuthMethod {
 	t.Helper()
 	b, err := json.Marshal(settings)
 	if err != nil {
@@ -100,7 +100,7 @@ func jwtSettings(source string, value any) map[string]any {
 
 func TestJWT(t *testing.T) {
 	i := newIssuer(t)
-	m := method(t, login.JWT, jwtSettings("JWTValidationPubKeys", []string{i.publicKeyPEM(t)}))
+	m := authenticator(t, login.JWT, jwtSettings("JWTValidationPubKeys", []string{i.publicKeyPEM(t)}))
 	ago := func(d time.Duration) int64 { return time.Now().Add(-d).Unix() }
 	for name, changes := range map[string]map[string]any{"valid": nil, "expired 30 s ago": {"exp": ago(30 * time.Second)}} {
 		id, err := login.Authenticate(t.Context(), m, i.signToken(t, changes))
@@ -154,12 +154,12 @@ func TestKeysFromServers(t *testing.T) {
 	}))
 	defer server.Close()
 	url = server.URL
-	if _, err := login.Authenticate(t.Context(), method(t, login.JWT, jwtSettings("JWKSURL", url+"/keys")), i.signToken(t, nil)); err != nil {
+	if _, err := login.Authenticate(t.Context(), authenticator(t, login.JWT, jwtSettings("JWKSURL", url+"/keys")), i.signToken(t, nil)); err != nil {
 		t.Errorf("key set: %v", err)
 	}
 	discovered := jwtSettings("OIDCDiscoveryURL", url)
 	delete(discovered, "BoundIssuer")
-	m := method(t, login.JWT, discovered)
+	m := authenticator(t, login.JWT, discovered)
 	if _, err := login.Authenticate(t.Context(), m, i.signToken(t, map[string]any{"iss": url})); err != nil {
 		t.Errorf("discovery: %v", err)
 	}
@@ -189,7 +189,7 @@ func TestKubernetes(t *testing.T) {
 		}
 	}))
 	defer server.Close()
-	m := method(t, login.Kubernetes, map[string]any{"Host": server.URL, "ServiceAccountJWT": "reviewer"})
+	m := authenticator(t, login.Kubernetes, map[string]any{"Host": server.URL, "ServiceAccountJWT": "reviewer"})
 	id, err := login.Authenticate(t.Context(), m, "pod")
 	if err != nil || id.ServiceAccount != (login.ServiceAccount{Namespace: "shop", Name: "frontend", UID: "u1"}) {
 		t.Errorf("%+v, %v", id, err)
@@ -246,7 +246,7 @@ func TestGrants(t *testing.T) {
 }
 
 func TestBindingRules(t *testing.T) {
-	m := method(t, login.JWT, jwtSettings("JWKSURL", "http://127.0.0.1"))
+	m := authenticator(t, login.JWT, jwtSettings("JWKSURL", "http://127.0.0.1"))
 	for _, c := range []struct {
 		rule acl.BindingRule
 		want string
