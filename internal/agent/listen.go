@@ -89,7 +89,7 @@ func (p *ports) close() {
 	}
 }
 
-// openListener opens a port. key names the setting for its address in error messages.
+// openListener opens a port. settingName identifies it in error messages.
 func openListener(l config.Listener, settingName string) (net.Listener, error) {
 	if l.Network == "unix" {
 		if err := os.MkdirAll(filepath.Dir(l.Address), 0o755); err != nil {

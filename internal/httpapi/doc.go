@@ -10,25 +10,25 @@
 // Start reading at runStages in serve.go. It calls the stages in order, and passes them the request's state, an
 // exchange. A stage that rejects the request skips the later ones.
 //
-//	ServeHTTP (client)   ServeWire (another agent)   Do (this agent)            serve.go
+//	ServeHTTP (client)   ServeWire (another agent)   Do (this agent)                   serve.go
 //	     |                       |                       |
 //	     +-----------------------+-----------------------+
 //	     v
-//	matchRoute       path and method                                            match.go
-//	rejectDisallowedSender      may this sender use the route?                             origin.go
-//	parseRequest     query string and options                                   parse.go
-//	authenticate     which token applies                                        authenticate.go
-//	readBodyAndApplyLimits      read the body; count a blocking query                      limit.go
-//	serveFromCache   ?cached and shared blocking queries; a hit skips dispatch  cache.go
-//	dispatch         one of:                                                    dispatch.go
-//	  forwardRequest   to ServeWire on another agent                            forward.go
-//	  handleLocally    rate and input limits, then Route.Handle in runHandler   handle.go
-//	fallBackToCache  stale-if-error                                             cache.go
-//	suspend          a query that must block returns to the entry point         block.go
-//	encodeResult     the body                                                   encode.go
+//	matchRoute              path and method                                            match.go
+//	rejectDisallowedSender  may this sender use the route?                             origin.go
+//	parseRequest            query string and options                                   parse.go
+//	selectToken             which token applies                                        authenticate.go
+//	readBodyAndApplyLimits  read the body; count a blocking query                      limit.go
+//	serveFromCache          ?cached and shared blocking queries; a hit skips dispatch  cache.go
+//	dispatch                one of:                                                    dispatch.go
+//	  forwardRequest        to ServeWire on another agent                              forward.go
+//	  handleLocally         rate and input limits, then Route.Handle in runHandler     handle.go
+//	fallBackToCache         stale-if-error                                             cache.go
+//	suspendedOutcome        a query that must block returns to the entry point         block.go
+//	encodeResult            the body                                                   encode.go
 //	     |
 //	     v
-//	respondToClient or respondToAgent: audit log, headers, gzip, metrics        write.go
+//	respondToClient or respondToAgent: audit log, headers, gzip, metrics               write.go
 //
 // A handler can run more than once for a request. Each reason has one loop:
 //

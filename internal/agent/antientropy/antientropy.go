@@ -252,7 +252,7 @@ func (s *Syncer) Run(ctx context.Context, ready func()) error {
 	return nil
 }
 
-// awaitNextSync waits until a sync is due, and returns its mode, which is at least due.
+// awaitNextSync waits until a sync is due, and returns its mode, which is at least minMode.
 func (s *Syncer) awaitNextSync(ctx context.Context, minMode syncMode, changed <-chan struct{}, timer *time.Timer) syncMode {
 	full := s.fullSyncCh
 	for {

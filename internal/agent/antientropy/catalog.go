@@ -21,7 +21,7 @@ type nodeResponses struct {
 	services, checks []byte
 }
 
-// fetchNodeFromCatalog reads this node's state from the catalog. With stale, any server can respond, even if it lags:
+// fetchNodeFromCatalog reads this node's services and checks. With allowStale, any server can respond, even if it lags:
 // resending a change does no harm.
 func (s *Syncer) fetchNodeFromCatalog(ctx context.Context, allowStale bool) (a nodeResponses, err error) {
 	name := url.PathEscape(s.state.Node().Name)

@@ -237,7 +237,7 @@ func quoteIfNeeded(value string) string {
 	return value
 }
 
-// truncateText returns text or, if it is longer than limit bytes, its beginning with an ellipsis.
+// truncateText returns text or, if it is longer than maxBytes, its beginning with an ellipsis.
 func truncateText(text string, maxBytes int) string {
 	const ellipsis = "…"
 	if len(text) <= maxBytes {

@@ -120,7 +120,7 @@ func (r *denialLog) record(accessor, client string, resource authz.Resource, nam
 	}
 }
 
-// clearForClient removes a client's denials, or all if client is "".
+// clearForClient removes a client's denials, or all if clientAddr is "".
 func (r *denialLog) clearForClient(clientAddr string) {
 	r.mu.Lock()
 	defer r.mu.Unlock()

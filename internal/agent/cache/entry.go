@@ -346,7 +346,7 @@ type queryUpdate struct {
 	stale bool
 }
 
-// fetchNextVersion requests the version of e after index; 0 does not wait for a change.
+// fetchNextVersion requests the version of e after waitIndex; 0 does not wait for a change.
 func (s *Store) fetchNextVersion(ctx context.Context, k key, e *entry, waitIndex uint64) (queryUpdate, error) {
 	for {
 		old := e.current.Load()

@@ -181,8 +181,8 @@ func (s *Store) serveBlockingQuery(ctx context.Context, r *httpapi.Request, q ca
 	return q.buildResponse(e, v, header, mode)
 }
 
-// awaitLinearizableRead waits until a linearizable read has confirmed the entry. It returns false if this takes longer than
-// limit or fails.
+// awaitLinearizableRead waits until a linearizable read has confirmed the entry. It returns false if this times out or
+// fails.
 func (e *entry) awaitLinearizableRead(ctx context.Context, timeout time.Duration) (bool, error) {
 	timer := time.NewTimer(timeout)
 	defer timer.Stop()

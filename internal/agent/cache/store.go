@@ -269,8 +269,8 @@ type reply struct {
 	lastContact time.Duration
 }
 
-// fetchReply sends one request for k. An index other than 0 blocks until it has passed. If the content
-// has not changed, the result contains old.
+// fetchReply sends one request for k. If waitIndex is not 0, it blocks until the index is higher. If the content has
+// not changed, the result contains old.
 func (s *Store) fetchReply(ctx context.Context, k key, waitIndex uint64, allowStale bool, old *content) (reply, error) {
 	path, o := k.pathAndOptions()
 	o.Stale, o.Index, o.Wait = allowStale, waitIndex, s.cfg.Wait
@@ -333,7 +333,7 @@ func decodeContent(k key, body []byte, old *content) (*content, error) {
 // noNode is the body of catalog/node-services for a node that does not exist.
 const noNode = `{"Node":null,"Services":null}`
 
-// jitteredWait returns how long a blocking query that requested d waits, as on a server.
+// jitteredWait returns how long a blocking query waits, as on a server.
 func (s *Store) jitteredWait(requested time.Duration) time.Duration {
 	if requested <= 0 {
 		requested = s.cfg.DefaultWait

@@ -99,8 +99,8 @@ func ServiceNotFoundOutput(service, node string) string {
 	return fmt.Sprintf("Service %s could not be found on node %s", service, node)
 }
 
-// queryAliasNode runs a blocking query for the aliased node. It waits for a change after index, and returns the index
-// for the next query.
+// queryAliasNode runs a blocking query for the aliased node. It waits for a change after waitIndex, and returns the
+// index for the next query.
 func (r *Runner) queryAliasNode(ctx context.Context, d *Definition, path string, waitIndex uint64, result any) (uint64, error) {
 	o := client.Options{Token: d.Token, Stale: true, Index: waitIndex, Wait: aliasWait}
 	meta, err := r.cfg.API.Get(ctx, path+url.PathEscape(d.AliasNode), o, result)

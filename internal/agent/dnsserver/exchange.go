@@ -69,7 +69,7 @@ func newExchange(s *Server) *exchange {
 // errNXDomain means that the name does not exist.
 var errNXDomain = errors.New("no such name")
 
-// handleQuery returns the response to packet, or nil if there must be none. It is valid until the next call. wait
+// handleQuery returns the response to packet, or nil if there must be none. It is valid until the next call. mayBlock
 // allows requests to other agents and recursors; without it, a query that needs them fails with cache.ErrNotCached.
 func (x *exchange) handleQuery(ctx context.Context, packet []byte, via transport, mayBlock bool) ([]byte, error) {
 	req, ok := dnswire.ParseQuery(packet)
@@ -157,7 +157,7 @@ func (x *exchange) setRcodeAndClearRecords(rcode int) {
 	x.msg.ClearRecords()
 }
 
-// addQuestionName adds the zone and the question name to the message's names. suffix is the number of trailing bytes
+// addQuestionName adds the zone and the question name to the message's names. zoneBytes is the number of trailing bytes
 // that belong to the zone; 0 if the name is in none of the server's zones.
 func (x *exchange) addQuestionName(zoneBytes int) {
 	m := &x.msg

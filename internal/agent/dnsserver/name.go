@@ -53,9 +53,8 @@ func parseLookupKind(label []byte) lookupKind {
 	return kindNone
 }
 
-// parseName parses the labels before the zone, which must be in lower case. srv is true for
-// queries of type SRV, in which a label that begins with _ needs no "service" after it. It returns
-// false for names that cannot exist.
+// parseName parses the labels before the zone, which must be in lower case. In an SRV query, a label that begins with _
+// needs no "service" after it. It returns false for names that cannot exist.
 func parseName(labels [][]byte, isSRVQuery bool) (parsedName, bool) {
 	for i := range slices.Backward(labels) {
 		k := parseLookupKind(labels[i])

@@ -71,8 +71,8 @@ func (x *exchange) forwardToRecursors() error {
 	return nil
 }
 
-// queryRecursors returns the first useful response: after SERVFAIL and REFUSED it tries the next
-// recursor. A response longer than limit is truncated to its question section, with TC set.
+// queryRecursors returns the first useful response: after SERVFAIL and REFUSED it tries the next recursor. A response
+// longer than maxBytes is truncated to its question section, with TC set.
 func (x *exchange) queryRecursors(query []byte, via transport, maxBytes int) ([]byte, error) {
 	question := dnswire.QuestionKey(query)
 	if !x.server.inFlight.tryAcquire(question) {

@@ -244,7 +244,7 @@ func (s *Store) dropRootsIfIdle(r *rootsWatch) bool {
 	return true
 }
 
-// fetchRoots queries a server once. If index is not zero, the query blocks until the roots' index is higher.
+// fetchRoots queries a server once. If waitIndex is not zero, the query blocks until the roots' index is higher.
 func (s *Store) fetchRoots(ctx context.Context, waitIndex uint64) (*Roots, uint64, error) {
 	var list struct{ ActiveRootID, TrustDomain string }
 	resp, err := s.cfg.API.Get(ctx, "/v1/connect/ca/roots", client.Options{Index: waitIndex, Wait: s.cfg.Wait}, &list)

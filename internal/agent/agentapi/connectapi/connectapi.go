@@ -50,7 +50,7 @@ func (a *API) Routes() []httpapi.Route {
 	}
 }
 
-// jitteredWait returns how long a query that requested d blocks, with up to a sixteenth added as jitter.
+// jitteredWait returns how long a query blocks, with up to a sixteenth added as jitter.
 func (a *API) jitteredWait(requested time.Duration) time.Duration {
 	if requested <= 0 {
 		requested = a.DefaultWait

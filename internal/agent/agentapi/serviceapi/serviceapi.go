@@ -122,7 +122,7 @@ func (a *API) authorizedWriteHandler(apply writeHandler) httpapi.Handler {
 	}
 }
 
-// registrationToken returns the token to store with a registration. inBody is the token in its definition.
+// registrationToken returns the token to store with a registration. bodyToken is the token in its definition.
 func (a *API) registrationToken(r *httpapi.Request, bodyToken string) string {
 	token := cmp.Or(bodyToken, r.Options.Token)
 	if token == "" && a.AnonymousToken != nil {
