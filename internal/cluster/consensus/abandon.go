@@ -26,7 +26,7 @@ func (n *Node) Abandon(ctx context.Context, reason string, confirm func() error)
 		return err
 	}
 	r.writes.closed.Store(true)
-	r.writes.waitForInFlight(ctx, time.Millisecond)
+	r.writes.waitUntilDrained(ctx, time.Millisecond)
 	if err = ctx.Err(); err == nil {
 		err = confirm()
 	}
@@ -34,7 +34,7 @@ func (n *Node) Abandon(ctx context.Context, reason string, confirm func() error)
 		r.writes.closed.Store(false)
 		return err
 	}
-	r.watchdog.reportFatalError(&abandonError{reason})
+	r.watchdog.requestNodeStop(&abandonError{reason})
 	return nil
 }
 

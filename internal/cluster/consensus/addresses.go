@@ -21,24 +21,24 @@ func newAddressResolver(lookup func(id string) string, servers func() []raft.Ser
 	return &addressResolver{lookup: lookup, servers: servers, started: time.Now()}
 }
 
-// currentAddress returns a server's address from gossip, or the configured one if gossip does not know it.
-func (a *addressResolver) currentAddress(id raft.ServerID, configured raft.ServerAddress) raft.ServerAddress {
+// gossipAddressOr returns a server's address from gossip, or the configured one if gossip does not know it.
+func (a *addressResolver) gossipAddressOr(id raft.ServerID, fallback raft.ServerAddress) raft.ServerAddress {
 	if a.lookup != nil {
 		if lookup := a.lookup(string(id)); lookup != "" {
 			return raft.ServerAddress(lookup)
 		}
 	}
-	return configured
+	return fallback
 }
 
-// dialAddress returns a server's address in the stream layer's format, id@host:port.
-func (a *addressResolver) dialAddress(id raft.ServerID, configured raft.ServerAddress) raft.ServerAddress {
-	return raft.ServerAddress(id) + "@" + a.currentAddress(id, configured)
+// idQualifiedAddress returns a server's address in the stream layer's format, id@host:port.
+func (a *addressResolver) idQualifiedAddress(id raft.ServerID, configured raft.ServerAddress) raft.ServerAddress {
+	return raft.ServerAddress(id) + "@" + a.gossipAddressOr(id, configured)
 }
 
-// knownAddress returns a server's address from gossip, or "" if it is unknown. During gossipWarmup it falls back to the
+// expectedSenderAddress returns a server's address from gossip, or "" if it is unknown. During gossipWarmup it falls back to the
 // Raft configuration. Later it does not, because a server unknown to gossip may have a new address.
-func (a *addressResolver) knownAddress(id string) string {
+func (a *addressResolver) expectedSenderAddress(id string) string {
 	if lookup := a.lookup(id); lookup != "" || time.Since(a.started) > gossipWarmup {
 		return lookup
 	}

@@ -64,7 +64,7 @@ func (w *proposer) apply(ctx context.Context, data []byte) (any, uint64, error) 
 	if err != nil {
 		return nil, 0, err
 	}
-	f := w.raft.Apply(data, enqueueTimeout(ctx, w.cfg.EnqueueTimeout))
+	f := w.raft.Apply(data, capTimeoutToDeadline(ctx, w.cfg.EnqueueTimeout))
 	if err := awaitFutureThen(ctx, w.raftDone, f, done); err != nil {
 		return nil, 0, classifyApplyError(err, f)
 	}
@@ -75,31 +75,31 @@ func (w *proposer) apply(ctx context.Context, data []byte) (any, uint64, error) 
 }
 
 // reserveInFlight counts a command as in flight until the returned function is called.
-func (w *proposer) reserveInFlight(size int) (func(), error) {
+func (w *proposer) reserveInFlight(commandBytes int) (func(), error) {
 	if w.closed.Load() {
 		return nil, failure.New(failure.Unavailable, "server is shutting down")
 	}
-	if w.inFlightBytes.Add(int64(size)) > w.cfg.MaxInFlightBytes {
-		w.inFlightBytes.Add(-int64(size))
+	if w.inFlightBytes.Add(int64(commandBytes)) > w.cfg.MaxInFlightBytes {
+		w.inFlightBytes.Add(-int64(commandBytes))
 		return nil, failure.Newf(failure.RateLimited, "over %d bytes of writes are waiting for the log", w.cfg.MaxInFlightBytes)
 	}
 	w.inFlight.Add(1)
 	return func() {
-		w.inFlightBytes.Add(-int64(size))
+		w.inFlightBytes.Add(-int64(commandBytes))
 		w.inFlight.Add(-1)
 	}, nil
 }
 
-// waitForInFlight polls at the given interval until no command is in flight or ctx is done.
-func (w *proposer) waitForInFlight(ctx context.Context, interval time.Duration) {
-	for w.inFlight.Load() > 0 && backoff.Sleep(ctx, interval) {
+// waitUntilDrained polls at the given interval until no command is in flight or ctx is done.
+func (w *proposer) waitUntilDrained(ctx context.Context, pollInterval time.Duration) {
+	for w.inFlight.Load() > 0 && backoff.Sleep(ctx, pollInterval) {
 	}
 }
 
-// enqueueTimeout returns how long raft may take to accept an entry: at most limit, and not beyond
+// capTimeoutToDeadline returns how long raft may take to accept an entry: at most limit, and not beyond
 // the deadline of ctx. raft takes no context, but guarantees that an entry is not in the log if
 // this timer expires.
-func enqueueTimeout(ctx context.Context, limit time.Duration) time.Duration {
+func capTimeoutToDeadline(ctx context.Context, limit time.Duration) time.Duration {
 	if end, ok := ctx.Deadline(); ok {
 		limit = min(limit, time.Until(end))
 	}

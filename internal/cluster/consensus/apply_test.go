@@ -30,7 +30,7 @@ func TestWritesInFlightAreBounded(t *testing.T) {
 		}
 		began := time.Now()
 		time.AfterFunc(time.Second, done)
-		w.waitForInFlight(t.Context(), time.Millisecond)
+		w.waitUntilDrained(t.Context(), time.Millisecond)
 		if took := time.Since(began); took < time.Second || w.inFlight.Load() != 0 || w.inFlightBytes.Load() != 0 {
 			t.Errorf("drained after %s with %d bytes in flight, want at least %s and none", took, w.inFlightBytes.Load(), time.Second)
 		}

@@ -7,8 +7,8 @@ import "github.com/hashicorp/raft"
 // follower more fsyncs.
 const maxMessageBytes = 2 << 20
 
-// firstBatchLen returns how many of the entries fit in one message, at least one.
-func firstBatchLen(entries []*raft.Log) int {
+// countEntriesFittingMessage returns how many of the entries fit in one message, at least one.
+func countEntriesFittingMessage(entries []*raft.Log) int {
 	size := 0
 	for i, l := range entries {
 		if size += len(l.Data) + len(l.Extensions); size > maxMessageBytes && i > 0 {
@@ -21,7 +21,7 @@ func firstBatchLen(entries []*raft.Log) int {
 // appendInBatches sends the entries of req in as many messages as necessary. Afterwards req has
 // only the last of these batches.
 func appendInBatches(p raft.AppendPipeline, req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) (raft.AppendFuture, error) {
-	for n := firstBatchLen(req.Entries); n < len(req.Entries); n = firstBatchLen(req.Entries) {
+	for n := countEntriesFittingMessage(req.Entries); n < len(req.Entries); n = countEntriesFittingMessage(req.Entries) {
 		batch := *req
 		batch.Entries = req.Entries[:n]
 		if _, err := p.AppendEntries(&batch, new(raft.AppendEntriesResponse)); err != nil {

@@ -142,7 +142,7 @@ func (c *cluster) bootstrap(n int, change ...func(*consensus.Config)) {
 // waitTimeout bounds how long tests wait for an expected state, mostly in fake time.
 const waitTimeout = time.Minute
 
-// waitForLeader waits until a server not in exclude is a ready leader, and returns it.
+// waitForLeadershipChange waits until a server not in exclude is a ready leader, and returns it.
 func (c *cluster) waitForLeader(exclude ...string) *server {
 	c.t.Helper()
 	deadline := time.Now().Add(waitTimeout)

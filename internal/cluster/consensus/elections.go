@@ -32,8 +32,8 @@ func newElectionPolicy(c *Config, p *probation, full func() *diskFullState) *ele
 	return e
 }
 
-// configuredServers returns the servers of the newest known configuration, nil before raft has started.
-func (e *electionPolicy) configuredServers() []raft.Server {
+// latestRaftServers returns the servers of the newest known configuration, nil before raft has started.
+func (e *electionPolicy) latestRaftServers() []raft.Server {
 	if r := e.raft.Load(); r != nil {
 		return r.GetConfiguration().Configuration().Servers
 	}
@@ -54,27 +54,27 @@ func (e *electionPolicy) hasCaughtUp(p *probation) bool {
 	return r != nil && r.AppliedIndex() >= p.Index
 }
 
-// canWinElection reports whether this server is a voter and not on probation.
-func (e *electionPolicy) canWinElection() bool {
-	return e.probation.Load() == nil && slices.ContainsFunc(e.configuredServers(), func(s raft.Server) bool {
+// isEligibleVoter reports whether this server is a voter and not on probation.
+func (e *electionPolicy) isEligibleVoter() bool {
+	return e.probation.Load() == nil && slices.ContainsFunc(e.latestRaftServers(), func(s raft.Server) bool {
 		return string(s.ID) == e.id && s.Suffrage == raft.Voter
 	})
 }
 
 func (e *electionPolicy) isOnlyVoter() bool {
 	voters := 0
-	for _, s := range e.configuredServers() {
+	for _, s := range e.latestRaftServers() {
 		if s.Suffrage == raft.Voter {
 			voters++
 		}
 	}
-	return voters == 1 && e.canWinElection()
+	return voters == 1 && e.isEligibleVoter()
 }
 
-// abstainsOnFullDisk reports whether this server should not become a candidate because its disk is full. If no other
+// fullDiskBlocksCandidacy reports whether this server should not become a candidate because its disk is full. If no other
 // server takes over for some time, a server that can store at least small entries does become a candidate, so that
 // reads have a leader.
-func (e *electionPolicy) abstainsOnFullDisk() bool {
+func (e *electionPolicy) fullDiskBlocksCandidacy() bool {
 	f := e.full()
 	if f == nil {
 		return false

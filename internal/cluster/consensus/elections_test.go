@@ -101,7 +101,7 @@ func TestCandidates(t *testing.T) {
 			if c.servers != nil {
 				e.raft.Store(startRaft(t, c.servers...))
 			}
-			if mayWin, alone := e.canWinElection(), e.isOnlyVoter(); mayWin != c.mayWin || alone != c.alone {
+			if mayWin, alone := e.isEligibleVoter(), e.isOnlyVoter(); mayWin != c.mayWin || alone != c.alone {
 				t.Errorf("mayWin() = %t, alone() = %t; want %t, %t", mayWin, alone, c.mayWin, c.alone)
 			}
 		})
@@ -123,7 +123,7 @@ func TestAFullDiskAbstains(t *testing.T) {
 	} {
 		e := newTestElectionPolicy(nil, c.full)
 		e.raft.Store(r)
-		if got := e.abstainsOnFullDisk(); got != c.want {
+		if got := e.fullDiskBlocksCandidacy(); got != c.want {
 			t.Errorf("%s: abstains() = %t, want %t", c.name, got, c.want)
 		}
 	}
@@ -135,7 +135,7 @@ func TestVotersTakeTurnsAfterALeaderDied(t *testing.T) {
 		own  raft.ServerID
 		want time.Duration
 	}{{"s1", 0}, {"s3", campaignStagger}, {"s4", 2 * campaignStagger}} {
-		if got := campaignDelay(servers, "s2", c.own); got != c.want {
+		if got := campaignStaggerDelay(servers, "s2", c.own); got != c.want {
 			t.Errorf("turn of %s after s2 died = %s, want %s", c.own, got, c.want)
 		}
 	}
@@ -168,11 +168,11 @@ func TestVotersAgreeToOneCandidate(t *testing.T) {
 		t.Run(c.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				s := &leaderMonitor{cfg: &Config{ID: "s1"}}
-				if !s.supportCandidate(c.first, limit) {
+				if !s.tryPledgeSupport(c.first, limit) {
 					t.Fatalf("favour(%+v) = false for the first candidate", c.first)
 				}
 				time.Sleep(c.later)
-				if got := s.supportCandidate(c.then, limit); got != c.want {
+				if got := s.tryPledgeSupport(c.then, limit); got != c.want {
 					t.Errorf("favour(%+v) = %t after %+v, want %t", c.then, got, c.first, c.want)
 				}
 			})

@@ -64,11 +64,11 @@ func isConnectionLost(err error) bool {
 
 func (f *crashDetector) campaignIfLeaderCrashed(ctx context.Context) {
 	addr, id := f.raft.LeaderWithID()
-	if f.raft.State() != raft.Follower || id == "" || !f.elections.canWinElection() || f.elections.abstainsOnFullDisk() {
+	if f.raft.State() != raft.Follower || id == "" || !f.elections.isEligibleVoter() || f.elections.fullDiskBlocksCandidacy() {
 		return
 	}
 	since := time.Now()
-	if !f.leaderProcessExited(ctx, id, addr, since) || !backoff.Sleep(ctx, campaignDelay(f.elections.configuredServers(), id, raft.ServerID(f.cfg.ID))+rand.N(campaignJitter)) {
+	if !f.probeLeaderExited(ctx, id, addr, since) || !backoff.Sleep(ctx, campaignStaggerDelay(f.elections.latestRaftServers(), id, raft.ServerID(f.cfg.ID))+rand.N(campaignJitter)) {
 		return
 	}
 	if _, now := f.raft.LeaderWithID(); now == "" {
@@ -90,11 +90,11 @@ func (f *crashDetector) campaignIfLeaderCrashed(ctx context.Context) {
 	f.startElection(f.cfg.ID, ctx.Done())
 }
 
-// leaderProcessExited reports whether the leader's address refuses connections. It returns false if the
+// probeLeaderExited reports whether the leader's address refuses connections. It returns false if the
 // leader sends a message, or accepts connections in all attempts.
-func (f *crashDetector) leaderProcessExited(ctx context.Context, id raft.ServerID, addr raft.ServerAddress, since time.Time) bool {
+func (f *crashDetector) probeLeaderExited(ctx context.Context, id raft.ServerID, addr raft.ServerAddress, suspectedAt time.Time) bool {
 	for range dialAttempts {
-		c, err := f.dial(f.addresses.dialAddress(id, addr), f.cfg.Reloadable.HeartbeatTimeout)
+		c, err := f.dial(f.addresses.idQualifiedAddress(id, addr), f.cfg.Reloadable.HeartbeatTimeout)
 		switch {
 		case err == nil:
 			_ = c.Close() // it was only a probe
@@ -102,15 +102,15 @@ func (f *crashDetector) leaderProcessExited(ctx context.Context, id raft.ServerI
 			// If another server has the address, the leader's process has exited as well.
 			return netutil.IsConnRefused(err) || failure.Is(err, failure.Conflict)
 		}
-		if !backoff.Sleep(ctx, redialInterval) || f.raft.LastContact().After(since) {
+		if !backoff.Sleep(ctx, redialInterval) || f.raft.LastContact().After(suspectedAt) {
 			return false
 		}
 	}
 	return false
 }
 
-// campaignDelay returns how long the server self waits for voters with lower IDs.
-func campaignDelay(servers []raft.Server, deadLeader, self raft.ServerID) time.Duration {
+// campaignStaggerDelay returns how long the server self waits for voters with lower IDs.
+func campaignStaggerDelay(servers []raft.Server, deadLeader, self raft.ServerID) time.Duration {
 	before := 0
 	for _, s := range servers {
 		if s.Suffrage == raft.Voter && s.ID != deadLeader && s.ID < self {

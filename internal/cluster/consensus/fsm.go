@@ -24,7 +24,7 @@ type fsmWrapper struct {
 	unknownCommandErr error
 	complete          atomic.Bool // see Node.HasCompleteState
 
-	// recordApplied persists the index up to which entries are about to be applied. It is called only once the state
+	// persistAppliedIndex persists the index up to which entries are about to be applied. It is called only once the state
 	// has been complete, because after a restart this index counts as the server's whole state.
 	recordApplied func(index uint64)
 	mu            sync.Mutex // held while a batch is applied
@@ -35,8 +35,8 @@ type fsmWrapper struct {
 	replayNanos atomic.Int64
 }
 
-// markComplete marks the state as complete, because it has caught up with the leader.
-func (m *fsmWrapper) markComplete() {
+// markCaughtUp marks the state as complete, because it has caught up with the leader.
+func (m *fsmWrapper) markCaughtUp() {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.recording = true

@@ -51,9 +51,9 @@ type diskFullState struct {
 	transferFailedAt atomic.Pointer[time.Time]
 }
 
-func (f *diskFullState) recordFailedAppend(logs []*raft.Log) {
+func (f *diskFullState) markStuckIfSmall(failedAppend []*raft.Log) {
 	size := 0
-	for _, l := range logs {
+	for _, l := range failedAppend {
 		size += len(l.Data)
 	}
 	if size <= smallEntriesBytes {
@@ -69,12 +69,12 @@ type commitMonitor struct {
 	stuckSince atomic.Pointer[time.Time] // the value of since, if entries wait for longer than the limit
 }
 
-func (c *commitMonitor) checkProgress(r *raft.Raft, limit time.Duration) {
+func (c *commitMonitor) updateStuckSince(r *raft.Raft, stallLimit time.Duration) {
 	index := r.CommitIndex()
 	if r.State() != raft.Leader || index != c.index || index >= r.LastIndex() {
 		c.index, c.since = index, time.Now()
 		c.stuckSince.Store(nil)
-	} else if since := c.since; time.Since(since) > limit {
+	} else if since := c.since; time.Since(since) > stallLimit {
 		c.stuckSince.Store(&since)
 	}
 }
@@ -92,8 +92,8 @@ func (w *diskWatchdog) markDiskFull(err error) *diskFullState {
 	return f
 }
 
-// currentDiskFullState returns nil while the disk has free space.
-func (w *diskWatchdog) currentDiskFullState() *diskFullState {
+// detectDiskFull returns nil while the disk has free space.
+func (w *diskWatchdog) detectDiskFull() *diskFullState {
 	if f := w.full.Load(); f != nil || w.diskSpace == nil || !w.diskSpace.IsLowOnSpace() {
 		return f
 	}
@@ -104,7 +104,7 @@ func (w *diskWatchdog) currentDiskFullState() *diskFullState {
 // becomes stale. It never blocks.
 func (n *Node) IsLaggingOnFullDisk() bool {
 	r := n.run.Load()
-	return r != nil && (r.watchdog.currentDiskFullState() != nil || r.watchdog.snapshotFailed.Load()) && !n.leadership.Get().IsLeader
+	return r != nil && (r.watchdog.detectDiskFull() != nil || r.watchdog.snapshotFailed.Load()) && !n.leadership.Get().IsLeader
 }
 
 // spaceMonitor monitors free disk space. While the disk is nearly full, it compacts the log. While the disk is full, it
@@ -132,12 +132,12 @@ func (s *spaceMonitor) run(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		}
-		s.commits.checkProgress(s.raft, s.cfg.StallLimit)
+		s.commits.updateStuckSince(s.raft, s.cfg.StallLimit)
 		var err error
 		if s.watchdog.diskSpace != nil {
 			err = s.watchdog.diskSpace.ReserveSpace()
 		}
-		f := s.watchdog.currentDiskFullState()
+		f := s.watchdog.detectDiskFull()
 		switch {
 		case f == nil:
 		case err == nil:
@@ -167,27 +167,27 @@ func (s *spaceMonitor) tryTransferLeadership(ctx context.Context, f *diskFullSta
 	}
 }
 
-// shrinkLogs compacts the log while the disk is nearly full, until ctx is done. It has its own goroutine, because a
+// runLowSpaceCompaction compacts the log while the disk is nearly full, until ctx is done. It has its own goroutine, because a
 // snapshot waits for raft, and raft may wait for free space.
-func (s *spaceMonitor) shrinkLogs(ctx context.Context) {
+func (s *spaceMonitor) runLowSpaceCompaction(ctx context.Context) {
 	for backoff.Sleep(ctx, spaceCheckInterval) {
 		if s.watchdog.diskSpace == nil || !s.watchdog.diskSpace.NeedsCompaction() {
 			continue
 		}
-		s.compactLog() // needs no free space, unlike a snapshot
+		s.deleteSnapshottedEntries() // needs no free space, unlike a snapshot
 		began := time.Now()
 		delay := shrinkRetryInterval
 		if s.snapshots.trySnapshot(ctx) {
-			s.compactLog()
+			s.deleteSnapshottedEntries()
 			delay = shrinkDelayFactor * time.Since(began)
 		}
 		backoff.Sleep(ctx, delay)
 	}
 }
 
-// compactLog deletes the entries that the newest snapshot covers, except the last few. Followers that
+// deleteSnapshottedEntries deletes the entries that the newest snapshot covers, except the last few. Followers that
 // need the deleted entries get the snapshot.
-func (s *spaceMonitor) compactLog() {
+func (s *spaceMonitor) deleteSnapshottedEntries() {
 	snaps, err := s.store.snaps.List()
 	if err != nil || len(snaps) == 0 || snaps[0].Index <= shrinkTrailing {
 		return
@@ -203,7 +203,7 @@ func (s *spaceMonitor) compactLog() {
 
 // checkWritable returns an error while this server cannot store writes. A rejected write was definitely not applied.
 func (s *spaceMonitor) checkWritable() error {
-	f := s.watchdog.currentDiskFullState()
+	f := s.watchdog.detectDiskFull()
 	if f == nil {
 		if since := s.commits.stuckSince.Load(); since != nil {
 			return failure.Newf(failure.NotStored, "nothing was written: no majority of the servers has stored anything since %s; `ctl doctor` shows their disks",

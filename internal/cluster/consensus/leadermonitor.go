@@ -75,16 +75,16 @@ func (s *leaderMonitor) run(ctx context.Context) {
 		}
 		ticks := s.addSilentTicks(1)
 		addr, id := s.raft.LeaderWithID()
-		if ticks < probeAfter || id == "" || s.raft.State() != raft.Follower || !s.elections.canWinElection() {
+		if ticks < probeAfter || id == "" || s.raft.State() != raft.Follower || !s.elections.isEligibleVoter() {
 			continue
 		}
 		if s.probing.CompareAndSwap(false, true) {
 			s.wg.Go(func() {
 				defer s.probing.Store(false)
-				s.probeLeader(ctx, id, addr, (replaceAfter-probeAfter)*tick)
+				s.resetSilenceIfLeaderResponds(ctx, id, addr, (replaceAfter-probeAfter)*tick)
 			})
 		}
-		if ticks >= replaceAfter && !s.stalled() && !s.elections.abstainsOnFullDisk() {
+		if ticks >= replaceAfter && !s.stalled() && !s.elections.fullDiskBlocksCandidacy() {
 			s.campaignIfMajorityAgrees(ctx, id, agreeTicks*tick)
 		}
 	}
@@ -102,12 +102,12 @@ func (s *leaderMonitor) addSilentTicks(n int) int {
 	return s.ticks
 }
 
-// probeLeader checks that the leader is alive. A response resets the tick count, because heartbeats may be delayed by
+// resetSilenceIfLeaderResponds checks that the leader is alive. A response resets the tick count, because heartbeats may be delayed by
 // packet loss or by this server.
-func (s *leaderMonitor) probeLeader(ctx context.Context, id raft.ServerID, addr raft.ServerAddress, timeout time.Duration) {
+func (s *leaderMonitor) resetSilenceIfLeaderResponds(ctx context.Context, id raft.ServerID, addr raft.ServerAddress, timeout time.Duration) {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	reply, err := s.cfg.Peers.Term(ctx, string(s.addresses.currentAddress(id, addr)), TermRequest{})
+	reply, err := s.cfg.Peers.Term(ctx, string(s.addresses.gossipAddressOr(id, addr)), TermRequest{})
 	if err != nil || reply.ID != string(id) || !reply.Leads {
 		return
 	}
@@ -119,13 +119,13 @@ func (s *leaderMonitor) probeLeader(ctx context.Context, id raft.ServerID, addr 
 
 // campaignIfMajorityAgrees starts an election if a majority of voters agrees within timeout.
 func (s *leaderMonitor) campaignIfMajorityAgrees(ctx context.Context, leader raft.ServerID, timeout time.Duration) {
-	local := s.newReplaceRequest()
-	if !s.supportCandidate(local, timeout) {
+	local := s.localCandidacyRequest()
+	if !s.tryPledgeSupport(local, timeout) {
 		return
 	}
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	servers := s.elections.configuredServers()
+	servers := s.elections.latestRaftServers()
 	results := make(chan bool, len(servers)) // buffered for late responses that are never read
 	voters, requested := 0, 0
 	for _, v := range servers {
@@ -136,7 +136,7 @@ func (s *leaderMonitor) campaignIfMajorityAgrees(ctx context.Context, leader raf
 		if v.ID != leader && string(v.ID) != local.ID {
 			requested++
 			s.wg.Go(func() {
-				reply, err := s.cfg.Peers.Replace(ctx, string(s.addresses.currentAddress(v.ID, v.Address)), local)
+				reply, err := s.cfg.Peers.Replace(ctx, string(s.addresses.gossipAddressOr(v.ID, v.Address)), local)
 				results <- err == nil && reply.ID == string(v.ID) && reply.Agrees
 			})
 		}
@@ -147,7 +147,7 @@ func (s *leaderMonitor) campaignIfMajorityAgrees(ctx context.Context, leader raf
 			missing--
 		}
 	}
-	if missing > 0 || !s.supportCandidate(local, timeout) || s.addSilentTicks(0) < replaceAfter {
+	if missing > 0 || !s.tryPledgeSupport(local, timeout) || s.addSilentTicks(0) < replaceAfter {
 		return
 	}
 	if s.raft.State() != raft.Follower || s.raft.CurrentTerm() != local.Term {
@@ -157,42 +157,42 @@ func (s *leaderMonitor) campaignIfMajorityAgrees(ctx context.Context, leader raf
 	s.startElection(s.cfg.ID, ctx.Done())
 }
 
-// newReplaceRequest returns the request that proposes this server as candidate.
-func (s *leaderMonitor) newReplaceRequest() ReplaceRequest {
+// localCandidacyRequest returns the request that proposes this server as candidate.
+func (s *leaderMonitor) localCandidacyRequest() ReplaceRequest {
 	stats := s.raft.Stats() // the only place where raft has the term of the last entry
 	term, _ := strconv.ParseUint(stats["last_log_term"], 10, 64)
 	index, _ := strconv.ParseUint(stats["last_log_index"], 10, 64)
 	return ReplaceRequest{ID: s.cfg.ID, Term: s.raft.CurrentTerm(), LastTerm: term, LastIndex: index}
 }
 
-// supportCandidate reports whether this server agrees to r. Until timeout has passed, it then agrees only to better
+// tryPledgeSupport reports whether this server agrees to r. Until timeout has passed, it then agrees only to better
 // candidates: those with a newer log or, if the logs are equal, a lower ID. Otherwise two candidates that each lack one
 // voter would block each other. It becomes a candidate itself only with a newer log.
-func (s *leaderMonitor) supportCandidate(r ReplaceRequest, timeout time.Duration) bool {
+func (s *leaderMonitor) tryPledgeSupport(candidate ReplaceRequest, pledgeDuration time.Duration) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if f := s.supported; f.ID != r.ID && time.Now().Before(s.supportedUntil) {
-		newer := r.compareLog(f)
-		if newer < 0 || newer == 0 && (r.ID == s.cfg.ID || r.ID > f.ID) {
+	if f := s.supported; f.ID != candidate.ID && time.Now().Before(s.supportedUntil) {
+		newer := candidate.compareLogRecency(f)
+		if newer < 0 || newer == 0 && (candidate.ID == s.cfg.ID || candidate.ID > f.ID) {
 			return false
 		}
 	}
-	s.supported, s.supportedUntil = r, time.Now().Add(timeout)
+	s.supported, s.supportedUntil = candidate, time.Now().Add(pledgeDuration)
 	return true
 }
 
-// compareLog returns how r's log compares with that of o: positive if it is newer.
-func (r ReplaceRequest) compareLog(o ReplaceRequest) int {
+// compareLogRecency returns how r's log compares with that of o: positive if it is newer.
+func (r ReplaceRequest) compareLogRecency(o ReplaceRequest) int {
 	return cmp.Or(cmp.Compare(r.LastTerm, o.LastTerm), cmp.Compare(r.LastIndex, o.LastIndex))
 }
 
 // agreesToReplaceLeader reports whether this server would vote for the sender of r and has also lost contact with the
 // leader.
 func (s *leaderMonitor) agreesToReplaceLeader(r ReplaceRequest) bool {
-	local := s.newReplaceRequest()
+	local := s.localCandidacyRequest()
 	return s.addSilentTicks(0) >= agreeAfter && s.raft.State() != raft.Leader && !s.stalled() &&
-		r.Term == local.Term && s.elections.canVoteInTerm(r.Term+1) && r.compareLog(local) >= 0 &&
-		s.supportCandidate(r, agreeTicks*s.tickInterval())
+		r.Term == local.Term && s.elections.canVoteInTerm(r.Term+1) && r.compareLogRecency(local) >= 0 &&
+		s.tryPledgeSupport(r, agreeTicks*s.tickInterval())
 }
 
 // HandleReplace serves a request from another server that wants to replace a silent leader.

@@ -108,7 +108,7 @@ func (t *leaderTracker) publishLeadership(ctx context.Context) {
 	case now.IsLeader:
 		t.unresponsive.Clear() // these are from an earlier term
 		t.cfg.Logger.Info("this server is the leader", logging.KeyTerm, now.Term)
-		t.wg.Go(func() { t.commitFirstEntry(ctx, now.Term) })
+		t.wg.Go(func() { t.commitFirstEntryOfTerm(ctx, now.Term) })
 	case was.IsLeader:
 		t.cfg.Logger.Info("this server is no longer the leader", logging.KeyTerm, now.Term, logging.KeyLeader, now.LeaderID)
 	case now.LeaderID != "" && now.LeaderID != was.LeaderID:
@@ -129,9 +129,9 @@ func readLeadership(r *raft.Raft) Leadership {
 	}
 }
 
-// commitFirstEntry commits an entry of this server's own term, which also commits all entries before it, and then sets
+// commitFirstEntryOfTerm commits an entry of this server's own term, which also commits all entries before it, and then sets
 // Leadership.Ready. It returns early if the term is over.
-func (t *leaderTracker) commitFirstEntry(ctx context.Context, term uint64) {
+func (t *leaderTracker) commitFirstEntryOfTerm(ctx context.Context, term uint64) {
 	for ctx.Err() == nil {
 		if l := t.value.Get(); !l.IsLeader || l.Term != term {
 			return

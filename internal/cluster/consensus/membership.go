@@ -113,7 +113,7 @@ func (n *Node) changeMembership(ctx context.Context, operation string, do func(*
 	if err != nil {
 		return err
 	}
-	return classifyMembershipError(operation, awaitFutureThen(ctx, r.raftDone, do(r.raft, enqueueTimeout(ctx, n.cfg.EnqueueTimeout)), func() {}))
+	return classifyMembershipError(operation, awaitFutureThen(ctx, r.raftDone, do(r.raft, capTimeoutToDeadline(ctx, n.cfg.EnqueueTimeout)), func() {}))
 }
 
 // Snapshot takes a snapshot now. If nothing has changed since the last one, it does nothing.

@@ -22,33 +22,33 @@ const (
 
 // invalidMessageReason returns why a message cannot have come from a correct server, or "" if it is valid. term and
 // last are this server's current term and last log index.
-func invalidMessageReason(message any, term, last uint64) string {
+func invalidMessageReason(message any, localTerm, localLastIndex uint64) string {
 	switch m := message.(type) {
 	case *raft.RequestVoteRequest:
-		return termJumpReason(m.Term, term)
+		return implausibleTermReason(m.Term, localTerm)
 	case *raft.RequestPreVoteRequest:
-		return termJumpReason(m.Term, term)
+		return implausibleTermReason(m.Term, localTerm)
 	case *raft.InstallSnapshotRequest:
-		if m.LastLogIndex > last+maxIndexStep || m.LastLogTerm > m.Term {
+		if m.LastLogIndex > localLastIndex+maxIndexStep || m.LastLogTerm > m.Term {
 			return fmt.Sprintf("snapshot ends at index %d in term %d", m.LastLogIndex, m.LastLogTerm)
 		}
-		return termJumpReason(m.Term, term)
+		return implausibleTermReason(m.Term, localTerm)
 	case *raft.AppendEntriesRequest:
 		for i, e := range m.Entries {
 			if e == nil || e.Index != m.PrevLogEntry+1+uint64(i) || e.Term > m.Term {
 				return fmt.Sprintf("entry %d does not follow entry %d of term %d", i+1, m.PrevLogEntry, m.PrevLogTerm)
 			}
 		}
-		return termJumpReason(m.Term, term)
+		return implausibleTermReason(m.Term, localTerm)
 	}
 	return ""
 }
 
-func termJumpReason(got, current uint64) string {
-	if got <= current+maxTermStep {
+func implausibleTermReason(received, current uint64) string {
+	if received <= current+maxTermStep {
 		return ""
 	}
-	return fmt.Sprintf("term %d is far beyond this server's term %d", got, current)
+	return fmt.Sprintf("term %d is far beyond this server's term %d", received, current)
 }
 
 // rejectionLogInterval is the minimum time between two log lines for the same reason, because a leader sends many
@@ -98,16 +98,16 @@ func (g *guardedTransport) clonedServerReason(from raft.RPCHeader) string {
 		return ""
 	}
 	addr := g.knownAddress(string(from.ID))
-	if addr == "" || sameAddress(addr, string(from.Addr)) {
+	if addr == "" || equalAddrIgnoringZone(addr, string(from.Addr)) {
 		return ""
 	}
 	return fmt.Sprintf("server %s is known at %s: if it moved, this ends once gossip knows the new address; "+
 		"if it still runs there, the sender is a copy of it: stop that one", from.ID, addr)
 }
 
-// sameAddress reports whether two addresses, host:port, are equal. It ignores IPv6 zones, which
+// equalAddrIgnoringZone reports whether two addresses, host:port, are equal. It ignores IPv6 zones, which
 // gossip does not send.
-func sameAddress(a, b string) bool {
+func equalAddrIgnoringZone(a, b string) bool {
 	x, errX := netip.ParseAddrPort(a)
 	y, errY := netip.ParseAddrPort(b)
 	if errX != nil || errY != nil {
@@ -119,7 +119,7 @@ func sameAddress(a, b string) bool {
 // validateReplyTerm checks the term in another server's response, which raft would adopt.
 func (g *guardedTransport) validateReplyTerm(from raft.ServerAddress, term uint64) error {
 	if r := g.raft.Load(); r != nil {
-		if reason := termJumpReason(term, r.CurrentTerm()); reason != "" {
+		if reason := implausibleTermReason(term, r.CurrentTerm()); reason != "" {
 			return g.logAndReject([]byte(from), reason)
 		}
 	}

@@ -111,7 +111,7 @@ func (n *Node) Run(ctx context.Context, ready func()) error {
 	select {
 	case <-ctx.Done():
 		r.writes.closed.Store(true)
-		n.transferBeforeStop(r)
+		n.drainAndTransferLeadership(r)
 	case err = <-r.watchdog.failure:
 		r.writes.closed.Store(true)
 	}
@@ -132,14 +132,14 @@ func (n *Node) startComponents(store *storage) (*runState, error) {
 		store: store, watchdog: newDiskWatchdog(store, n.log),
 		log: &raftLogger{Logger: logging.NewHCLogger(n.log)}, raftDone: make(chan struct{}),
 	}
-	r.machine = &fsmWrapper{StateMachine: n.cfg.Machine, recordApplied: store.recordApplied}
-	r.elections = newElectionPolicy(&n.cfg, store.probation, r.watchdog.currentDiskFullState)
+	r.machine = &fsmWrapper{StateMachine: n.cfg.Machine, recordApplied: store.persistAppliedIndex}
+	r.elections = newElectionPolicy(&n.cfg, store.probation, r.watchdog.detectDiskFull)
 	r.watchdog.isOnlyVoter = r.elections.isOnlyVoter
-	r.addresses = newAddressResolver(n.cfg.Address, r.elections.configuredServers)
+	r.addresses = newAddressResolver(n.cfg.Address, r.elections.latestRaftServers)
 	stalled := func() bool { return r.watchdog.currentAppendDuration() > n.cfg.StallLimit }
 	r.transport = newGuardedTransport(n.newRaftTransport(r), r.elections, stalled, n.log)
 	if n.cfg.Address != nil {
-		r.transport.knownAddress = r.addresses.knownAddress
+		r.transport.knownAddress = r.addresses.expectedSenderAddress
 	}
 	r.recovery = &stateRestorer{cfg: &n.cfg, store: store, machine: r.machine}
 	if err := n.startRaft(r); err != nil {
@@ -178,14 +178,14 @@ func (n *Node) newRaftTransport(r *runState) Transport {
 		return n.cfg.Transport
 	}
 	r.stream = newTrackingStreamLayer(n.cfg.Stream)
-	return idTransport{dialAddress: r.addresses.dialAddress, NetworkTransport: raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
+	return idTransport{dialAddress: r.addresses.idQualifiedAddress, NetworkTransport: raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
 		Stream: r.stream, MaxPool: 3, Timeout: 10 * time.Second, Logger: r.log,
 	})}
 }
 
 // startRaft restores the state machine, and starts raft after the last restored entry.
 func (n *Node) startRaft(r *runState) error {
-	snaps, err := r.recovery.restoreState()
+	snaps, err := r.recovery.restoreSnapshotAndReplay()
 	if err != nil {
 		return err
 	}
@@ -218,14 +218,14 @@ func (r *runState) committedIndex() uint64 {
 
 // startGoroutines starts the Node's background goroutines. stop waits for them.
 func (n *Node) startGoroutines(ctx context.Context, r *runState) {
-	n.wg.Go(func() { r.transport.forwardInboundRPCs(ctx.Done()) })
+	n.wg.Go(func() { r.transport.filterAndForwardRPCs(ctx.Done()) })
 	n.wg.Go(func() { r.tracker.run(ctx) })
 	n.wg.Go(func() { r.reads.run(ctx) })
 	n.wg.Go(func() { r.runPeriodicTasks(ctx) })
 	n.wg.Go(func() { r.snapshots.run(ctx) })
-	n.wg.Go(func() { r.recovery.waitForCatchUp(ctx, &n.leadership, r.reads.readBarrier) })
+	n.wg.Go(func() { r.recovery.markCompleteAfterCatchUp(ctx, &n.leadership, r.reads.readBarrier) })
 	n.wg.Go(func() { r.space.run(ctx) })
-	n.wg.Go(func() { r.space.shrinkLogs(ctx) })
+	n.wg.Go(func() { r.space.runLowSpaceCompaction(ctx) })
 	if r.leaderMonitor != nil {
 		n.wg.Go(func() { r.leaderMonitor.run(ctx) })
 	}
@@ -249,18 +249,18 @@ func (r *runState) runPeriodicTasks(ctx context.Context) {
 			return
 		}
 		if r.watchdog.currentAppendDuration() == 0 { // while the disk is busy, an fsync would only wait
-			r.store.syncMark()
+			r.store.syncHighWaterMark()
 		}
 		r.elections.endProbationIfCaughtUp(r.store.logs)
 		r.tracker.republishIfStallChanged()
 	}
 }
 
-// transferBeforeStop waits for the writes in progress, and transfers leadership to another server.
-func (n *Node) transferBeforeStop(r *runState) {
+// drainAndTransferLeadership waits for the writes in progress, and transfers leadership to another server.
+func (n *Node) drainAndTransferLeadership(r *runState) {
 	ctx, cancel := context.WithTimeout(context.Background(), n.cfg.StopTimeout/2)
 	defer cancel()
-	r.writes.waitForInFlight(ctx, 5*time.Millisecond)
+	r.writes.waitUntilDrained(ctx, 5*time.Millisecond)
 	if r.raft.State() != raft.Leader || r.elections.isOnlyVoter() {
 		return
 	}

@@ -35,7 +35,7 @@ func OverrideServers(c Config, choose func(known []Server, generation uint64) ([
 	if s.probation != nil {
 		return fmt.Errorf("%w: it has not caught up since its log was corrupt", ErrNoLog)
 	}
-	end, known, err := s.lastEntryBeforeOverride()
+	end, known, err := s.logEndIgnoringOverride()
 	if err != nil {
 		return err
 	}
@@ -69,15 +69,15 @@ func OverrideServers(c Config, choose func(known []Server, generation uint64) ([
 	})
 }
 
-// lastEntryBeforeOverride returns the last entry of the log or the snapshot, and the configuration at that entry. It ignores
+// logEndIgnoringOverride returns the last entry of the log or the snapshot, and the configuration at that entry. It ignores
 // an override at the end of the log that has not been applied.
-func (s *storage) lastEntryBeforeOverride() (end raftlog.EntryID, known raft.Configuration, err error) {
+func (s *storage) logEndIgnoringOverride() (end raftlog.EntryID, config raft.Configuration, err error) {
 	snaps, err := s.snaps.List()
 	if err != nil {
-		return end, known, err
+		return end, config, err
 	}
 	if len(snaps) > 0 {
-		end, known = raftlog.EntryID{Index: snaps[0].Index, Term: snaps[0].Term}, snaps[0].Configuration
+		end, config = raftlog.EntryID{Index: snaps[0].Index, Term: snaps[0].Term}, snaps[0].Configuration
 	}
 	last, err := s.disk.LastIndex()
 	for err == nil && end.Index < last {
@@ -89,11 +89,11 @@ func (s *storage) lastEntryBeforeOverride() (end raftlog.EntryID, known raft.Con
 			if l.Index == last && l.Term == end.Term+termBand && l.Index > s.disk.Mark().Applied {
 				break
 			}
-			known = raft.DecodeConfiguration(l.Data)
+			config = raft.DecodeConfiguration(l.Data)
 		}
 		end = raftlog.EntryID{Index: l.Index, Term: l.Term}
 	}
-	return end, known, err
+	return end, config, err
 }
 
 func serversFromRaft(c raft.Configuration) (servers []Server) {

@@ -43,8 +43,8 @@ func (p *raftLogger) Warn(msg string, args ...any) {
 
 // hasExpectedError reports whether the Node itself caused the error in args, or has already logged it. It
 // compares the text of net.ErrClosed, because raft's transport does not keep the type of the error.
-func (p *raftLogger) hasExpectedError(args []any) bool {
-	for _, a := range args {
+func (p *raftLogger) hasExpectedError(logArgs []any) bool {
+	for _, a := range logArgs {
 		err, ok := a.(error)
 		if !ok {
 			continue

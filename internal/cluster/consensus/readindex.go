@@ -101,16 +101,16 @@ func (s *linearizableReader) waitForReadIndex(ctx context.Context) (uint64, erro
 			s.cfg.Logger.Debug("no leader confirmed a read", logging.KeyError, err)
 			return 0, errNoLeader()
 		}
-		if err := s.waitForLeader(ctx, min(left, 20*time.Millisecond+rand.N(30*time.Millisecond))); err != nil {
+		if err := s.waitForLeadershipChange(ctx, min(left, 20*time.Millisecond+rand.N(30*time.Millisecond))); err != nil {
 			return 0, err
 		}
 	}
 }
 
-// waitForLeader returns when leadership changes, but after d at the latest.
-func (s *linearizableReader) waitForLeader(ctx context.Context, d time.Duration) error {
+// waitForLeadershipChange returns when leadership changes, but after d at the latest.
+func (s *linearizableReader) waitForLeadershipChange(ctx context.Context, maxWait time.Duration) error {
 	_, changed := s.leadership.Watch()
-	t := time.NewTimer(d)
+	t := time.NewTimer(maxWait)
 	defer t.Stop()
 	select {
 	case <-changed:
@@ -143,7 +143,7 @@ func (s *linearizableReader) requestReadIndex(ctx context.Context) (uint64, erro
 	l, changed := s.leadership.Watch()
 	// The timeout is long, because the leader may be far away and has to query other servers. If the leader changes,
 	// the request is canceled immediately.
-	ctx, cancel := context.WithTimeout(ctx, 3*s.confirmTimeout())
+	ctx, cancel := context.WithTimeout(ctx, 3*s.leadershipConfirmTimeout())
 	defer cancel()
 	go func() {
 		select {
@@ -161,7 +161,7 @@ func (s *linearizableReader) requestReadIndex(ctx context.Context) (uint64, erro
 	case s.cfg.Peers == nil:
 		return 0, failure.New(failure.Internal, "consensus: no way to ask the leader")
 	}
-	resp, err := s.cfg.Peers.ReadIndex(ctx, string(s.addresses.currentAddress(raft.ServerID(l.LeaderID), raft.ServerAddress(l.LeaderAddr))), ReadIndexRequest{
+	resp, err := s.cfg.Peers.ReadIndex(ctx, string(s.addresses.gossipAddressOr(raft.ServerID(l.LeaderID), raft.ServerAddress(l.LeaderAddr))), ReadIndexRequest{
 		ID:         s.cfg.ID,
 		Term:       s.raft.CurrentTerm(),
 		NoEvidence: s.elections.probation.Load() != nil,
@@ -171,9 +171,11 @@ func (s *linearizableReader) requestReadIndex(ctx context.Context) (uint64, erro
 
 func errNoLeader() error { return failure.New(failure.NoLeader, failure.TextNoLeader) }
 
-// confirmTimeout returns how long the leader waits for the terms of other servers: long enough for
+// leadershipConfirmTimeout returns how long the leader waits for the terms of other servers: long enough for
 // a busy server, but no longer than an election takes.
-func (s *linearizableReader) confirmTimeout() time.Duration { return s.cfg.Reloadable.ElectionTimeout }
+func (s *linearizableReader) leadershipConfirmTimeout() time.Duration {
+	return s.cfg.Reloadable.ElectionTimeout
+}
 
 // handleReadIndex implements [Node.HandleReadIndex].
 func (s *linearizableReader) handleReadIndex(ctx context.Context, req ReadIndexRequest) (ReadIndexResponse, error) {
@@ -184,9 +186,9 @@ func (s *linearizableReader) handleReadIndex(ctx context.Context, req ReadIndexR
 	if req.Term > resp.Term {
 		return ReadIndexResponse{}, errNoLeader() // a newer leader may have been elected
 	}
-	agree := voters.votesOf(s.cfg.ID)
+	agree := voters.oneIfVoter(s.cfg.ID)
 	if !req.NoEvidence && req.ID != s.cfg.ID {
-		agree += voters.votesOf(req.ID)
+		agree += voters.oneIfVoter(req.ID)
 	}
 	if agree >= voters.quorumSize() {
 		return resp, nil
@@ -199,7 +201,7 @@ type voterSet map[string]string
 
 func (v voterSet) quorumSize() int { return len(v)/2 + 1 }
 
-func (v voterSet) votesOf(id string) int {
+func (v voterSet) oneIfVoter(id string) int {
 	if _, ok := v[id]; ok {
 		return 1
 	}
@@ -221,7 +223,7 @@ func (s *linearizableReader) unconfirmedReadIndex() (ReadIndexResponse, voterSet
 	v := voterSet{}
 	for _, peer := range s.raft.GetConfiguration().Configuration().Servers {
 		if peer.Suffrage == raft.Voter {
-			v[string(peer.ID)] = string(s.addresses.currentAddress(peer.ID, peer.Address))
+			v[string(peer.ID)] = string(s.addresses.gossipAddressOr(peer.ID, peer.Address))
 		}
 	}
 	return resp, v, nil
@@ -237,18 +239,18 @@ func (s *linearizableReader) confirmLeadership(ctx context.Context) (ReadIndexRe
 	if s.trustLeadership || failpoint.On(failpoint.TrustedLeader) {
 		return resp, nil
 	}
-	missing := voters.quorumSize() - voters.votesOf(s.cfg.ID)
+	missing := voters.quorumSize() - voters.oneIfVoter(s.cfg.ID)
 	if missing <= 0 {
 		return resp, nil
 	}
 	if s.cfg.Peers == nil {
 		return ReadIndexResponse{}, failure.New(failure.Internal, "consensus: no way to ask the other servers")
 	}
-	ctx, cancel := context.WithTimeout(ctx, s.confirmTimeout())
+	ctx, cancel := context.WithTimeout(ctx, s.leadershipConfirmTimeout())
 	defer cancel()
 	delete(voters, s.cfg.ID)
 	results := make(chan termResult, len(voters)) // buffered for late responses that are never read
-	waiting := s.shuffleVoters(voters)
+	waiting := s.votersResponsiveFirst(voters)
 	requested := map[string]bool{}
 	query := func(n int) {
 		for _, id := range waiting[:n] {
@@ -290,8 +292,8 @@ func (s *linearizableReader) confirmLeadership(ctx context.Context) (ReadIndexRe
 // hedgeDelay is how long confirmLeadership waits for a minimal quorum before it queries the other voters too.
 const hedgeDelay = 20 * time.Millisecond
 
-// shuffleVoters returns the voter IDs in random order, with unresponsive voters last.
-func (s *linearizableReader) shuffleVoters(v voterSet) []string {
+// votersResponsiveFirst returns the voter IDs in random order, with unresponsive voters last.
+func (s *linearizableReader) votersResponsiveFirst(v voterSet) []string {
 	var first, last []string
 	for id := range v { // in a random order
 		if s.unresponsive[id] {

@@ -22,7 +22,7 @@ import (
 // HasCompleteState never blocks and is safe for concurrent use.
 func (n *Node) HasCompleteState() bool {
 	r := n.run.Load()
-	return r != nil && r.recovery.isStateComplete(n.leadership.Get())
+	return r != nil && r.recovery.canServeStaleReads(n.leadership.Get())
 }
 
 // stateRestorer restores the state machine at startup, and records whether it has caught up with the leader.
@@ -31,20 +31,20 @@ type stateRestorer struct {
 	store   *storage
 	machine *fsmWrapper
 
-	// restored describes the state after restoreState, and is nil if restoreState left everything to raft. snapshot is
-	// the on-disk snapshot that restoreState began with.
+	// restored describes the state after restoreSnapshotAndReplay, and is nil if restoreSnapshotAndReplay left everything to raft. snapshot is
+	// the on-disk snapshot that restoreSnapshotAndReplay began with.
 	restored *raft.SnapshotMeta
 	snapshot raft.SnapshotMeta
 	ready    time.Time // when raft was started
 }
 
-// isStateComplete implements [Node.HasCompleteState].
-func (c *stateRestorer) isStateComplete(l Leadership) bool {
+// canServeStaleReads implements [Node.HasCompleteState].
+func (c *stateRestorer) canServeStaleReads(l Leadership) bool {
 	return c.machine.complete.Load() || c.restored != nil && l.LeaderID == "" && time.Since(c.ready) > c.cfg.Reloadable.HeartbeatTimeout
 }
 
-// waitForCatchUp waits until barrier succeeds for a read, and then marks the state as complete.
-func (c *stateRestorer) waitForCatchUp(ctx context.Context, leadership *watchable.Value[Leadership], barrier func(context.Context) (uint64, error)) {
+// markCompleteAfterCatchUp waits until barrier succeeds for a read, and then marks the state as complete.
+func (c *stateRestorer) markCompleteAfterCatchUp(ctx context.Context, leadership *watchable.Value[Leadership], barrier func(context.Context) (uint64, error)) {
 	for ctx.Err() == nil {
 		l, changed := leadership.Watch()
 		if l.LeaderID == "" {
@@ -55,20 +55,20 @@ func (c *stateRestorer) waitForCatchUp(ctx context.Context, leadership *watchabl
 			continue
 		}
 		if _, err := barrier(ctx); err == nil {
-			c.machine.markComplete()
+			c.machine.markCaughtUp()
 			return
 		}
 		backoff.Sleep(ctx, 20*time.Millisecond)
 	}
 }
 
-// restoreState restores the state that this server had when it stopped: it loads the newest snapshot and replays the
+// restoreSnapshotAndReplay restores the state that this server had when it stopped: it loads the newest snapshot and replays the
 // later entries that had been applied before. raft alone would apply entries only after a leader has sent the commit
 // index. Its RestoreCommittedLogs option loses the configuration, and blocks if there are more than 128 batches.
 //
 // It returns the snapshot store that makes raft start after the last restored entry. If the applied index is unknown,
-// restoreState leaves everything to raft.
-func (c *stateRestorer) restoreState() (raft.SnapshotStore, error) {
+// restoreSnapshotAndReplay leaves everything to raft.
+func (c *stateRestorer) restoreSnapshotAndReplay() (raft.SnapshotStore, error) {
 	if c.store.disk == nil || c.store.disk.AppliedIndex() == 0 {
 		return c.store.snaps, nil
 	}
@@ -106,23 +106,23 @@ func (c *stateRestorer) loadSnapshot(id string) error {
 }
 
 // replayLog applies the entries after at up to last, in batches of batchSize, and updates at.
-func (c *stateRestorer) replayLog(at *raft.SnapshotMeta, last uint64, batchSize int) error {
+func (c *stateRestorer) replayLog(cursor *raft.SnapshotMeta, lastIndex uint64, batchSize int) error {
 	var batch []*raft.Log
-	for at.Index < last {
+	for cursor.Index < lastIndex {
 		l := new(raft.Log)
-		if err := c.store.logs.GetLog(at.Index+1, l); err != nil {
+		if err := c.store.logs.GetLog(cursor.Index+1, l); err != nil {
 			return err
 		}
-		at.Index, at.Term = l.Index, l.Term
+		cursor.Index, cursor.Term = l.Index, l.Term
 		switch l.Type {
 		case raft.LogConfiguration:
-			at.Configuration, at.ConfigurationIndex = raft.DecodeConfiguration(l.Data), l.Index
+			cursor.Configuration, cursor.ConfigurationIndex = raft.DecodeConfiguration(l.Data), l.Index
 			batch = append(batch, l)
 		case raft.LogCommand:
 			batch = append(batch, l)
 		default: // entries for raft itself
 		}
-		if len(batch) == batchSize || at.Index == last && len(batch) > 0 {
+		if len(batch) == batchSize || cursor.Index == lastIndex && len(batch) > 0 {
 			c.machine.ApplyBatch(batch)
 			if c.machine.unknownCommandErr != nil {
 				return c.machine.unknownCommandErr

@@ -37,16 +37,16 @@ type snapshotter struct {
 }
 
 func newSnapshotter(c *Config, r *raft.Raft, m *fsmWrapper, s *storage, stopped <-chan struct{}) *snapshotter {
-	return &snapshotter{cfg: c, raft: r, machine: m, store: s, raftDone: stopped, replayed: startupSnapshotIndex(c, r, s)}
+	return &snapshotter{cfg: c, raft: r, machine: m, store: s, raftDone: stopped, replayed: startupSnapshotDueIndex(c, r, s)}
 }
 
-// startupSnapshotIndex returns the index after the last log entry if a snapshot is due after startup, and 0 otherwise.
+// startupSnapshotDueIndex returns the index after the last log entry if a snapshot is due after startup, and 0 otherwise.
 // raft takes no snapshot before it has applied an entry itself.
 //
 // A snapshot is due if the log has more entries after the newest snapshot than the threshold, or lacks that snapshot's
 // last entry, as it does after receiving the snapshot from a leader. raft then knows only the snapshot listed by
 // [restoredSnapshotStore]. It would find no term for that entry, and send the snapshot to a new server over and over.
-func startupSnapshotIndex(c *Config, r *raft.Raft, s *storage) uint64 {
+func startupSnapshotDueIndex(c *Config, r *raft.Raft, s *storage) uint64 {
 	last, covered := r.LastIndex(), uint64(0)
 	if snaps, err := s.snaps.List(); err == nil && len(snaps) > 0 {
 		covered = snaps[0].Index

@@ -47,7 +47,7 @@ func openStorage(c *Config, log *slog.Logger) (*storage, error) {
 		m := &raftlog.Memory{}
 		return &storage{log: log, logs: m, stable: m, snaps: snapshot.NewMemory(), memory: m, retakeSnapshot: make(chan struct{}, 1)}, nil
 	}
-	if err := finishQuarantine(c.Dir); err != nil {
+	if err := swapInReplacementDir(c.Dir); err != nil {
 		return nil, err
 	}
 	s, err := openDiskStorage(c, log)
@@ -126,8 +126,8 @@ func (s *storage) close() error {
 	return s.disk.Close()
 }
 
-// syncMark fsyncs the mark of an on-disk log.
-func (s *storage) syncMark() {
+// syncHighWaterMark fsyncs the mark of an on-disk log.
+func (s *storage) syncHighWaterMark() {
 	if s.disk == nil {
 		return
 	}
@@ -136,8 +136,8 @@ func (s *storage) syncMark() {
 	}
 }
 
-// recordApplied records on disk that entries up to index are about to be applied.
-func (s *storage) recordApplied(index uint64) {
+// persistAppliedIndex records on disk that entries up to index are about to be applied.
+func (s *storage) persistAppliedIndex(index uint64) {
 	if s.disk == nil {
 		return
 	}
@@ -237,7 +237,7 @@ func quarantineCorruptDir(dir string, d *durable.CorruptionError, preserveFiles 
 	if err != nil {
 		return "", err
 	}
-	return archived, finishQuarantine(dir)
+	return archived, swapInReplacementDir(dir)
 }
 
 // ArchiveDir renames dir, the directory of a stopped Node, to dir.<reason>-<time>, and returns the new name.
@@ -252,9 +252,9 @@ func ArchiveDir(dir, reason string) (string, error) {
 	return archived, nil
 }
 
-// finishQuarantine renames the prepared directory to dir after the corrupt one was renamed. It also completes a
+// swapInReplacementDir renames the prepared directory to dir after the corrupt one was renamed. It also completes a
 // quarantine that a crash interrupted.
-func finishQuarantine(dir string) error {
+func swapInReplacementDir(dir string) error {
 	next := dir + ".new"
 	if _, err := os.Stat(next); errors.Is(err, fs.ErrNotExist) {
 		return nil

@@ -25,10 +25,10 @@ var (
 type guardedTransport struct {
 	Transport
 	stalled func() bool
-	// shouldRetry is replicatesTo; tests replace it.
+	// shouldRetry is isLeaderOfFollower; tests replace it.
 	shouldRetry func(term uint64, id raft.ServerID, addr raft.ServerAddress) bool
 
-	// knownAddress, if set, returns the address of the server id, or "" if it is unknown.
+	// expectedSenderAddress, if set, returns the address of the server id, or "" if it is unknown.
 	knownAddress func(id string) string
 	// lastRejection is the last rejection that was logged.
 	lastRejection struct {
@@ -46,20 +46,20 @@ type guardedTransport struct {
 
 func newGuardedTransport(inner Transport, e *electionPolicy, stalled func() bool, log *slog.Logger) *guardedTransport {
 	g := &guardedTransport{Transport: inner, elections: e, stalled: stalled, in: make(chan raft.RPC), log: log}
-	g.shouldRetry = g.replicatesTo
+	g.shouldRetry = g.isLeaderOfFollower
 	return g
 }
 
-// replicatesTo reports whether this server leads in term, and the configuration still has the
+// isLeaderOfFollower reports whether this server leads in term, and the configuration still has the
 // follower at that address.
-func (g *guardedTransport) replicatesTo(term uint64, id raft.ServerID, addr raft.ServerAddress) bool {
+func (g *guardedTransport) isLeaderOfFollower(term uint64, id raft.ServerID, addr raft.ServerAddress) bool {
 	r := g.raft.Load()
 	return r != nil && r.State() == raft.Leader && r.CurrentTerm() == term &&
 		slices.ContainsFunc(r.GetConfiguration().Configuration().Servers, func(s raft.Server) bool { return s.ID == id && s.Address == addr })
 }
 
-// forwardInboundRPCs passes messages from other servers to raft until done is closed.
-func (g *guardedTransport) forwardInboundRPCs(done <-chan struct{}) {
+// filterAndForwardRPCs passes messages from other servers to raft until done is closed.
+func (g *guardedTransport) filterAndForwardRPCs(done <-chan struct{}) {
 	for {
 		select {
 		case rpc := <-g.Transport.Consumer():
@@ -74,11 +74,11 @@ func (g *guardedTransport) forwardInboundRPCs(done <-chan struct{}) {
 				respondError(rpc, err)
 				continue
 			}
-			if _, candidacy := rpc.Command.(*raft.TimeoutNowRequest); candidacy && g.elections.abstainsOnFullDisk() {
+			if _, candidacy := rpc.Command.(*raft.TimeoutNowRequest); candidacy && g.elections.fullDiskBlocksCandidacy() {
 				respondError(rpc, errFullDisk)
 				continue
 			}
-			acceptUnknownVoter(g.raft.Load(), rpc.Command)
+			rewriteUnknownCandidateID(g.raft.Load(), rpc.Command)
 			select {
 			case g.in <- rpc:
 			case <-done:
@@ -150,7 +150,7 @@ const (
 // because raft needs their result to decide whether this server is still the leader.
 func (g *guardedTransport) AppendEntries(id raft.ServerID, to raft.ServerAddress, req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
 	heartbeat := req.PrevLogEntry == 0 && req.PrevLogTerm == 0 && len(req.Entries) == 0 && req.LeaderCommitIndex == 0
-	if n := firstBatchLen(req.Entries); n < len(req.Entries) {
+	if n := countEntriesFittingMessage(req.Entries); n < len(req.Entries) {
 		req.Entries = req.Entries[:n] // raft continues after the last entry that req has afterwards
 	}
 	delay := appendRetryInterval
@@ -211,7 +211,7 @@ func (g *guardedTransport) RequestVote(id raft.ServerID, to raft.ServerAddress, 
 	if !g.elections.canVoteInTerm(req.Term) {
 		return errProbation
 	}
-	if g.elections.abstainsOnFullDisk() {
+	if g.elections.fullDiskBlocksCandidacy() {
 		return errFullDisk
 	}
 	if err := g.Transport.RequestVote(id, to, req, resp); err != nil {
@@ -225,7 +225,7 @@ func (g *guardedTransport) RequestPreVote(id raft.ServerID, to raft.ServerAddres
 	if !g.elections.canVoteInTerm(req.Term) {
 		return errProbation
 	}
-	if g.elections.abstainsOnFullDisk() {
+	if g.elections.fullDiskBlocksCandidacy() {
 		return errFullDisk
 	}
 	if err := g.Transport.RequestPreVote(id, to, req, resp); err != nil {

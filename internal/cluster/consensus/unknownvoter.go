@@ -7,14 +7,14 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// acceptUnknownVoter lets this server vote for a candidate that is not a voter in this server's configuration. The
+// rewriteUnknownCandidateID lets this server vote for a candidate that is not a voter in this server's configuration. The
 // entry that made it a voter may be only in the candidate's newer log, and Raft compares only the logs of candidates.
 // hashicorp/raft always rejects such a candidate, so if only these two servers are left, they would never elect a
-// leader. acceptUnknownVoter replaces the ID in the request with that of a known voter.
-func acceptUnknownVoter(r *raft.Raft, command any) {
+// leader. rewriteUnknownCandidateID replaces the ID in the request with that of a known voter.
+func rewriteUnknownCandidateID(r *raft.Raft, voteRequest any) {
 	var header *raft.RPCHeader
 	var term, index uint64
-	switch c := command.(type) {
+	switch c := voteRequest.(type) {
 	case *raft.RequestVoteRequest:
 		header, term, index = &c.RPCHeader, c.LastLogTerm, c.LastLogIndex
 	case *raft.RequestPreVoteRequest:

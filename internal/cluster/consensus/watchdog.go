@@ -71,31 +71,31 @@ func (w *diskWatchdog) StoreLogs(logs []*raft.Log) error {
 	case errors.Is(err, raftlog.ErrHalfReplaced), durable.IsCorruption(err):
 		return w.stopNodeAndWait(fmt.Errorf("append to raft log: %w", err))
 	case disk.IsFull(err):
-		w.markDiskFull(err).recordFailedAppend(logs)
+		w.markDiskFull(err).markStuckIfSmall(logs)
 		return loggedError{err}
 	case errors.Is(err, syscall.EIO):
 		// The OS may have dropped the data, so a second fsync would succeed without it.
-		w.reportFatalError(fmt.Errorf("append to raft log: %w", err))
+		w.requestNodeStop(fmt.Errorf("append to raft log: %w", err))
 	}
 	return err
 }
 
 // Set implements raft.StableStore.
 func (w *diskWatchdog) Set(key, value []byte) error {
-	return w.handleStableStoreError(key, w.StableStore.Set(key, value))
+	return w.stopNodeUnlessDiskFull(key, w.StableStore.Set(key, value))
 }
 
 // SetUint64 implements raft.StableStore. raft panics if it cannot store its term, and cannot work
 // without it, so on a full disk SetUint64 blocks until there is free space.
 func (w *diskWatchdog) SetUint64(key []byte, value uint64) error {
 	if string(key) != raftlog.KeyCurrentTerm {
-		return w.handleStableStoreError(key, w.StableStore.SetUint64(key, value))
+		return w.stopNodeUnlessDiskFull(key, w.StableStore.SetUint64(key, value))
 	}
 	for {
 		// The only voter wins every election. If it could not store a single entry, it would lose
 		// leadership at once and start another election.
 		if f := w.full.Load(); f == nil || !f.stuck.Load() || !w.isOnlyVoter() {
-			err := w.handleStableStoreError(key, w.StableStore.SetUint64(key, value))
+			err := w.stopNodeUnlessDiskFull(key, w.StableStore.SetUint64(key, value))
 			if !disk.IsFull(err) {
 				return nil // any other error has stopped the Node
 			}
@@ -108,8 +108,8 @@ func (w *diskWatchdog) SetUint64(key []byte, value uint64) error {
 	}
 }
 
-// handleStableStoreError handles the error of storing a term or a vote.
-func (w *diskWatchdog) handleStableStoreError(key []byte, err error) error {
+// stopNodeUnlessDiskFull handles the error of storing a term or a vote.
+func (w *diskWatchdog) stopNodeUnlessDiskFull(key []byte, err error) error {
 	if err == nil {
 		return nil
 	}
@@ -124,12 +124,12 @@ func (w *diskWatchdog) handleStableStoreError(key []byte, err error) error {
 // stopNodeAndWait blocks raft's goroutine until the Node has stopped. Otherwise raft would panic, or continue without
 // the data that it failed to store.
 func (w *diskWatchdog) stopNodeAndWait(err error) error {
-	w.reportFatalError(err)
+	w.requestNodeStop(err)
 	<-w.stopped
 	return err
 }
 
-func (w *diskWatchdog) reportFatalError(err error) {
+func (w *diskWatchdog) requestNodeStop(err error) {
 	select {
 	case w.failure <- err:
 	default:

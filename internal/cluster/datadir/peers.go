@@ -41,13 +41,13 @@ func RecoverPeers(c consensus.Config) error {
 	if _, err := os.Lstat(path); errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
-	if err := applyPeersFile(c, path); err != nil {
+	if err := recoverFromPeersFile(c, path); err != nil {
 		return fmt.Errorf("recover from %s: %w; correct that, or delete the file if no recovery is needed", path, err)
 	}
 	return nil
 }
 
-func applyPeersFile(c consensus.Config, path string) error {
+func recoverFromPeersFile(c consensus.Config, path string) error {
 	servers, err := readPeersFile(path)
 	if err != nil {
 		return err
@@ -67,7 +67,7 @@ func applyPeersFile(c consensus.Config, path string) error {
 		return err
 	}
 	err = consensus.OverrideServers(c, func(known []consensus.Server, generation uint64) ([]consensus.Server, error) {
-		unknown, err := resolveRaftIDs(servers, known, self.Get().Server)
+		unknown, err := rewriteToRaftIDs(servers, known, self.Get().Server)
 		if err != nil {
 			return nil, err
 		}
@@ -152,9 +152,9 @@ func readPeersFile(path string) ([]consensus.Server, error) {
 	return servers, nil
 }
 
-// resolveRaftIDs replaces the node IDs in servers with the Raft IDs of self and of the known servers, and sorts servers by
+// rewriteToRaftIDs replaces the node IDs in servers with the Raft IDs of self and of the known servers, and sorts servers by
 // ID. It returns the IDs that match none: this server's log may be older than their addition.
-func resolveRaftIDs(servers, known []consensus.Server, self string) (unknown []string, err error) {
+func rewriteToRaftIDs(servers, known []consensus.Server, selfRaftID string) (unknownIDs []string, err error) {
 	for i, s := range servers {
 		var matches []string
 		for _, k := range known {
@@ -163,21 +163,21 @@ func resolveRaftIDs(servers, known []consensus.Server, self string) (unknown []s
 			}
 		}
 		switch {
-		case s.ID == self || s.ID == identity.NodeIDFromRaftID(self):
-			servers[i].ID = self
+		case s.ID == selfRaftID || s.ID == identity.NodeIDFromRaftID(selfRaftID):
+			servers[i].ID = selfRaftID
 		case len(matches) == 0:
-			unknown = append(unknown, s.ID)
+			unknownIDs = append(unknownIDs, s.ID)
 		case len(matches) == 1:
 			servers[i].ID = matches[0]
 		case !slices.Contains(matches, s.ID):
 			return nil, fmt.Errorf("entry %d: the node has the Raft IDs %s: use that of its current data", i+1, strings.Join(matches, " and "))
 		}
 	}
-	if !slices.ContainsFunc(servers, func(s consensus.Server) bool { return s.ID == self }) {
-		return nil, fmt.Errorf("it does not list this server, whose id is %s", self)
+	if !slices.ContainsFunc(servers, func(s consensus.Server) bool { return s.ID == selfRaftID }) {
+		return nil, fmt.Errorf("it does not list this server, whose id is %s", selfRaftID)
 	}
 	slices.SortFunc(servers, func(a, b consensus.Server) int { return strings.Compare(a.ID, b.ID) })
-	return unknown, nil
+	return unknownIDs, nil
 }
 
 // newRecovery returns the recovery with servers, which are sorted by ID.

@@ -106,7 +106,7 @@ func newAdmission(c Config, filter *transport.Filter, conflicts *conflictTracker
 		datacenter:   c.Identity.Datacenter,
 		id:           c.Identity.ID,
 		hasJoinAddrs: c.HasJoinAddrs,
-		otherPort:    c.otherPoolPort(),
+		otherPort:    c.distinctWANPort(),
 		started:      time.Now(),
 		cluster:      c.Identity.ClusterID,
 		filter:       filter,
@@ -170,29 +170,29 @@ func (a *admission) NotifyMerge(nodes []*memberlist.Node) error {
 		}
 	}
 	for _, c := range alive {
-		if err := a.checkPoolKind(c); err != nil {
+		if err := a.checkBelongsInPool(c); err != nil {
 			return err
 		}
 	}
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	if err := a.checkInboundJoinDelayLocked(alive...); err != nil {
+	if err := a.rejectEarlyInboundJoinLocked(alive...); err != nil {
 		return err
 	}
-	if err := a.checkClusterLocked(alive); err != nil {
+	if err := a.blockForeignClusterLocked(alive); err != nil {
 		return err
 	}
 	if err := a.checkSelfConflictLocked(alive, dead); err != nil {
 		return err
 	}
 	if len(alive) == 1 { // the other agent has no other members, so this is the decision about it
-		if err := a.admitMemberLocked(alive[0]); err != nil {
+		if err := a.admitUnlessDuplicateLocked(alive[0]); err != nil {
 			return err
 		}
 	}
 	if a.joining != "" {
 		a.filter.EndIsolation()
-		a.conflicts.clearRejected(a.self)
+		a.conflicts.clearConflictsOfRejected(a.self)
 	}
 	a.hasJoined = true
 	return nil
@@ -204,18 +204,18 @@ func (a *admission) NotifyAlive(n *memberlist.Node) error {
 	if err != nil {
 		return err
 	}
-	if err := a.checkPoolKind(c); err != nil {
+	if err := a.checkBelongsInPool(c); err != nil {
 		return err
 	}
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	if err := a.checkInboundJoinDelayLocked(c); err != nil {
+	if err := a.rejectEarlyInboundJoinLocked(c); err != nil {
 		return err
 	}
-	if err := a.checkClusterLocked([]*candidate{c}); err != nil {
+	if err := a.blockForeignClusterLocked([]*candidate{c}); err != nil {
 		return err
 	}
-	err = a.admitMemberLocked(c)
+	err = a.admitUnlessDuplicateLocked(c)
 	if r := a.byName[c.lowercaseName()]; err != nil && r.alive && r.id != c.id {
 		r.rival = c.id // other agents have admitted it, or have not reported it yet
 		a.byName[c.lowercaseName()] = r
@@ -223,8 +223,8 @@ func (a *admission) NotifyAlive(n *memberlist.Node) error {
 	return err
 }
 
-// checkPoolKind rejects members that belong in the other kind of pool.
-func (a *admission) checkPoolKind(c *candidate) error {
+// checkBelongsInPool rejects members that belong in the other kind of pool.
+func (a *admission) checkBelongsInPool(c *candidate) error {
 	_, port, _ := net.SplitHostPort(c.addr)
 	wanName := c.role == api.RoleServer && strings.HasSuffix(strings.ToLower(c.name), "."+strings.ToLower(c.datacenter))
 	switch {
@@ -244,11 +244,11 @@ func (a *admission) checkPoolKind(c *candidate) error {
 	return nil
 }
 
-// checkInboundJoinDelayLocked rejects agents that belong to a cluster until this agent has joined its configured
+// rejectEarlyInboundJoinLocked rejects agents that belong to a cluster until this agent has joined its configured
 // addresses. Such a cluster may be looking for the previous agent at this address, and this agent would become a member
 // of the wrong cluster.
-func (a *admission) checkInboundJoinDelayLocked(members ...*candidate) error {
-	decided := a.kind == LAN && a.cluster != "" // checkClusterLocked keeps other clusters out
+func (a *admission) rejectEarlyInboundJoinLocked(members ...*candidate) error {
+	decided := a.kind == LAN && a.cluster != "" // blockForeignClusterLocked keeps other clusters out
 	if decided || !a.hasJoinAddrs || a.hasJoined || a.joining != "" || time.Since(a.started) > inboundJoinDelay {
 		return nil
 	}
@@ -261,15 +261,15 @@ func (a *admission) checkInboundJoinDelayLocked(members ...*candidate) error {
 	return nil
 }
 
-// checkClusterLocked rejects members of another cluster and blocks their addresses. Without the block, an agent from
+// blockForeignClusterLocked rejects members of another cluster and blocks their addresses. Without the block, an agent from
 // another cluster that took over a member's address would respond to its probes, and the member would seem alive.
 // Members without a cluster are admitted.
 //
 // Reports about a third agent may be stale, for example after its cluster was rebuilt. So this agent does not trust
 // them, but contacts the member directly.
-func (a *admission) checkClusterLocked(members []*candidate) error {
+func (a *admission) blockForeignClusterLocked(members []*candidate) error {
 	if a.kind == WAN {
-		return a.checkDatacentersLocked(members)
+		return a.rejectDuplicateDatacenterLocked(members)
 	}
 	ours := a.localClusterIDLocked()
 	for _, c := range members {
@@ -287,9 +287,9 @@ func (a *admission) checkClusterLocked(members []*candidate) error {
 		case c.cluster == "" || ours == "" || c.addr == a.self:
 		case lost[c.cluster] && c.role != api.RoleServer: // it has not noticed yet, or is dead; NotifyAlive rejects it
 		case c.cluster != ours:
-			holder, held := a.aliveMemberAtLocked(c)
+			holder, held := a.aliveNameAtAddrLocked(c)
 			if held && c.addr != a.joining {
-				a.scheduleVerifyLocked(c.addr)
+				a.scheduleClusterVerifyLocked(c.addr)
 				// A client of a rebuilt cluster still lists the previous servers. The push/pull must succeed so that
 				// their successors can refute the entries. NotifyAlive rejects each.
 				if a.cluster == "" || c.role != api.RoleServer || len(members) == 1 {
@@ -327,40 +327,40 @@ func (a *admission) checkClusterLocked(members []*candidate) error {
 
 // replacedClustersLocked returns the clusters all of whose servers in members have been replaced by members of this
 // server's cluster. It is empty on a client agent.
-func (a *admission) replacedClustersLocked(members []*candidate) (lost map[string]bool) {
+func (a *admission) replacedClustersLocked(members []*candidate) (replacedClusterIDs map[string]bool) {
 	for _, c := range members {
 		if a.cluster == "" || c.role != api.RoleServer || c.cluster == a.cluster {
 			continue
 		}
-		if lost == nil {
-			lost = map[string]bool{}
+		if replacedClusterIDs == nil {
+			replacedClusterIDs = map[string]bool{}
 		}
-		_, held := a.aliveMemberAtLocked(c)
-		soFar, seen := lost[c.cluster]
-		lost[c.cluster] = (held || c.addr == a.self) && (soFar || !seen)
+		_, held := a.aliveNameAtAddrLocked(c)
+		soFar, seen := replacedClusterIDs[c.cluster]
+		replacedClusterIDs[c.cluster] = (held || c.addr == a.self) && (soFar || !seen)
 	}
-	return lost
+	return replacedClusterIDs
 }
 
-// aliveMemberAtLocked returns the key of the alive member at the address of c. For a server, that member may have another
+// aliveNameAtAddrLocked returns the key of the alive member at the address of c. For a server, that member may have another
 // name, as in a cluster that was rebuilt on the same addresses.
-func (a *admission) aliveMemberAtLocked(c *candidate) (key string, ok bool) {
+func (a *admission) aliveNameAtAddrLocked(c *candidate) (lowerName string, ok bool) {
 	if r := a.byName[c.lowercaseName()]; r.alive && r.addr == c.addr {
 		return c.lowercaseName(), true
 	}
 	if c.role == api.RoleServer {
-		for key, r := range a.byName {
+		for lowerName, r := range a.byName {
 			if r.alive && r.addr == c.addr {
-				return key, true
+				return lowerName, true
 			}
 		}
 	}
 	return "", false
 }
 
-// checkDatacentersLocked rejects members whose datacenter has the same name as another one. Requests for that name
+// rejectDuplicateDatacenterLocked rejects members whose datacenter has the same name as another one. Requests for that name
 // could reach either of the two.
-func (a *admission) checkDatacentersLocked(members []*candidate) error {
+func (a *admission) rejectDuplicateDatacenterLocked(members []*candidate) error {
 	for _, c := range members {
 		if c.cluster == "" {
 			continue
@@ -381,7 +381,7 @@ func (a *admission) checkDatacentersLocked(members []*candidate) error {
 	return nil
 }
 
-func (a *admission) scheduleVerifyLocked(addr string) {
+func (a *admission) scheduleClusterVerifyLocked(addr string) {
 	a.unverified[addr] = true
 	select {
 	case a.verify <- struct{}{}:
@@ -398,39 +398,39 @@ func (a *admission) markServerReplaced(name string) {
 	a.markServerReplacedLocked(strings.ToLower(name))
 }
 
-func (a *admission) markServerReplacedLocked(key string) {
-	r := a.byName[key]
+func (a *admission) markServerReplacedLocked(lowerName string) {
+	r := a.byName[lowerName]
 	if a.cluster != "" || !r.alive || r.replaced {
 		return
 	}
 	r.replaced = true
-	a.byName[key] = r
-	delete(a.servers, key)
-	a.scheduleReplacedVerifyLocked()
+	a.byName[lowerName] = r
+	delete(a.servers, lowerName)
+	a.scheduleVerifyReplacedServersLocked()
 }
 
-// scheduleReplacedVerify schedules a push/pull with the successors of replaced servers, unless this agent still has
+// scheduleVerifyReplacedServers schedules a push/pull with the successors of replaced servers, unless this agent still has
 // another server from their cluster. It reports whether there are any.
-func (a *admission) scheduleReplacedVerify() bool {
+func (a *admission) scheduleVerifyReplacedServers() bool {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	return a.scheduleReplacedVerifyLocked()
+	return a.scheduleVerifyReplacedServersLocked()
 }
 
-func (a *admission) scheduleReplacedVerifyLocked() (found bool) {
+func (a *admission) scheduleVerifyReplacedServersLocked() (found bool) {
 	ours := a.localClusterIDLocked()
 	for _, r := range a.byName {
 		if r.replaced && (ours == "" || r.cluster != ours) {
-			a.scheduleVerifyLocked(r.addr)
+			a.scheduleClusterVerifyLocked(r.addr)
 			found = true
 		}
 	}
 	return found
 }
 
-// recordLostPing records that a member did not respond to a UDP ping. If an agent from another cluster has taken over
+// verifyClusterAfterLostPing records that a member did not respond to a UDP ping. If an agent from another cluster has taken over
 // the address, it ignores pings but accepts connections, so the member would seem alive until its cluster is verified.
-func (a *admission) recordLostPing(name string) {
+func (a *admission) verifyClusterAfterLostPing(name string) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	r := a.byName[strings.ToLower(name)]
@@ -438,11 +438,11 @@ func (a *admission) recordLostPing(name string) {
 		return
 	}
 	a.lostAt = time.Now()
-	a.scheduleVerifyLocked(r.addr)
+	a.scheduleClusterVerifyLocked(r.addr)
 }
 
-// takeUnverified returns the addresses of the members to verify, and removes them from the list.
-func (a *admission) takeUnverified() []string {
+// takeUnverifiedAddrs returns the addresses of the members to verify, and removes them from the list.
+func (a *admission) takeUnverifiedAddrs() []string {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	addrs := slices.Sorted(maps.Keys(a.unverified))
@@ -523,8 +523,8 @@ func (a *admission) rejectLocalNameConflictLocked(c *candidate) error {
 	return conflict
 }
 
-// admitMemberLocked rejects a member that has the name or node ID of another alive member, and admits it otherwise.
-func (a *admission) admitMemberLocked(c *candidate) error {
+// admitUnlessDuplicateLocked rejects a member that has the name or node ID of another alive member, and admits it otherwise.
+func (a *admission) admitUnlessDuplicateLocked(c *candidate) error {
 	sameName := strings.EqualFold(c.name, a.name)
 	switch {
 	case c.addr == a.self && !sameName && a.cluster != "" && c.cluster != "" && c.cluster != a.cluster:
@@ -553,7 +553,7 @@ func (a *admission) admitMemberLocked(c *candidate) error {
 			c.name, c.addr, r.addr, takeoverDelay)
 	}
 	a.filter.Unblock(c.addr)
-	a.conflicts.clearRejected(c.addr)
+	a.conflicts.clearConflictsOfRejected(c.addr)
 	return nil
 }
 
@@ -605,8 +605,8 @@ func (a *admission) beginOutboundJoin(addr string) (finish func() joinRejection)
 	}
 }
 
-// applyMemberEvent updates the index.
-func (a *admission) applyMemberEvent(event serf.EventType, m *serf.Member) {
+// updateMemberIndex updates the index.
+func (a *admission) updateMemberIndex(event serf.EventType, m *serf.Member) {
 	id, key := m.Tags[tagID], strings.ToLower(m.Name)
 	a.mu.Lock()
 	defer a.mu.Unlock()

@@ -25,7 +25,7 @@ func (c *clusterTagPublisher) run(ctx context.Context) {
 	for last := ""; ctx.Err() == nil; {
 		_, changed := c.members.changes.Watch()
 		cluster := c.admission.confirmedClusterID()
-		if err := c.tags.set(map[string]string{tagCluster: cluster}); err != nil {
+		if err := c.tags.mergeAndPublish(map[string]string{tagCluster: cluster}); err != nil {
 			c.log.Debug("could not publish the cluster of this agent yet; will retry", logging.KeyError, err)
 		}
 		if cluster != "" {
@@ -48,7 +48,7 @@ func (c *clusterTagPublisher) pushPullWithServers(ctx context.Context) {
 	visited := 0
 	for _, m := range c.members.sortedMembers() {
 		if m.Tags[tagRole] == api.RoleServer && m.Status == StatusAlive && visited < enough {
-			c.join.tryPushPull(ctx, hostPort(net.ParseIP(m.Addr), m.Port))
+			c.join.pushPullIfReachable(ctx, hostPort(net.ParseIP(m.Addr), m.Port))
 			visited++
 		}
 	}

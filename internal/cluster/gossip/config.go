@@ -222,8 +222,8 @@ func (c Config) memberName() string {
 	return c.NodeName
 }
 
-// otherPoolPort returns the usual port of the servers' other pool, or "" if this pool has it.
-func (c Config) otherPoolPort() string {
+// distinctWANPort returns the usual port of the servers' other pool, or "" if this pool has it.
+func (c Config) distinctWANPort() string {
 	port := cmp.Or(c.Identity.WANJoinPort, DefaultWANPort)
 	if c.Kind == WAN || port == c.BindPort {
 		return ""
@@ -236,7 +236,7 @@ func (c Config) keyringPath() string {
 	if c.Dir == "" || c.DisableKeyringFile {
 		return ""
 	}
-	return c.filePath("keyring")
+	return c.poolFilePath("keyring")
 }
 
 // Encrypted reports whether a pool with this configuration encrypts its messages: it has a key,
@@ -249,12 +249,12 @@ func (c Config) Encrypted() bool {
 	return err == nil
 }
 
-// filePath returns the path of a file of this pool below the data directory.
-func (c Config) filePath(kind string) string {
+// poolFilePath returns the path of a file of this pool below the data directory.
+func (c Config) poolFilePath(extension string) string {
 	if c.Kind == WAN {
-		return filepath.Join(c.Dir, "serf", "remote."+kind)
+		return filepath.Join(c.Dir, "serf", "remote."+extension)
 	}
-	return filepath.Join(c.Dir, "serf", "local."+kind)
+	return filepath.Join(c.Dir, "serf", "local."+extension)
 }
 
 // validateMemberName rejects names that cannot be sent or that would corrupt the snapshot file, which has one name per

@@ -77,15 +77,15 @@ func (s *conflictTracker) record(c NameConflict) {
 	s.all[key] = c
 }
 
-// clearRejected deletes the conflicts in which the agent at addr was rejected, now that it has been admitted.
-func (s *conflictTracker) clearRejected(addr string) {
+// clearConflictsOfRejected deletes the conflicts in which the agent at addr was rejected, now that it has been admitted.
+func (s *conflictTracker) clearConflictsOfRejected(addr string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	maps.DeleteFunc(s.all, func(key conflictKey, _ NameConflict) bool { return key.rejected == addr })
 }
 
-// recordYield records a conflict, and deletes those in which the newly rejected agent held the name.
-func (s *conflictTracker) recordYield(c NameConflict) {
+// recordNameYielded records a conflict, and deletes those in which the newly rejected agent held the name.
+func (s *conflictTracker) recordNameYielded(c NameConflict) {
 	s.mu.Lock()
 	maps.DeleteFunc(s.all, func(key conflictKey, _ NameConflict) bool { return key.holder == c.Rejected })
 	s.mu.Unlock()

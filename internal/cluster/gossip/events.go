@@ -43,10 +43,10 @@ func (p *Pool) handleSerfEvent(e serf.Event, signals *changeCoalescer) {
 	switch e := e.(type) {
 	case serf.MemberEvent:
 		for i := range e.Members {
-			p.admission.applyMemberEvent(e.Type, &e.Members[i])
+			p.admission.updateMemberIndex(e.Type, &e.Members[i])
 		}
 		// The count does not come from Serf, because Serf holds its member lock while it sends events.
-		signals.recordChange(slices.ContainsFunc(e.Members, isServer), time.Duration(p.admission.memberCount())*signalDelayPerMember)
+		signals.signalOrDefer(slices.ContainsFunc(e.Members, isServer), time.Duration(p.admission.memberCount())*signalDelayPerMember)
 	case serf.UserEvent:
 		if p.cfg.OnUserEvent != nil {
 			p.cfg.OnUserEvent(UserEvent{
@@ -66,9 +66,9 @@ type changeCoalescer struct {
 	due    <-chan time.Time // nil unless a change waits for its signal
 }
 
-// recordChange signals immediately if the change is urgent or the last signal is older than minInterval, and otherwise
+// signalOrDefer signals immediately if the change is urgent or the last signal is older than minInterval, and otherwise
 // once minInterval has passed.
-func (p *changeCoalescer) recordChange(urgent bool, minInterval time.Duration) {
+func (p *changeCoalescer) signalOrDefer(urgent bool, minInterval time.Duration) {
 	if left := minInterval - time.Since(p.last); urgent || left <= 0 {
 		p.signalNow()
 	} else if p.due == nil {

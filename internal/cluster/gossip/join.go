@@ -22,7 +22,7 @@ const (
 	stragglerWait = time.Second
 	// confirmDelay is how long an agent needs to process what a joining agent has sent.
 	confirmDelay = 100 * time.Millisecond
-	// verifyInterval is the minimum time between two rounds of verifyClusters.
+	// verifyInterval is the minimum time between two rounds of runClusterVerifier.
 	verifyInterval = time.Second
 	// pushPullDelayPerMember spaces out the repeated push/pulls that all clients may start together, so that a server
 	// gets about 100 per second.
@@ -61,7 +61,7 @@ func (j *joiner) trackActiveJoin() (done func()) {
 }
 
 func (j *joiner) joinAddresses(ctx context.Context, addrs []string) (joinReport, error) {
-	if _, err := j.members.currentSession(); err != nil {
+	if _, err := j.members.requireRunningSerf(); err != nil {
 		return joinReport{}, err
 	}
 	defer j.trackActiveJoin()()
@@ -73,7 +73,7 @@ func (j *joiner) joinAddresses(ctx context.Context, addrs []string) (joinReport,
 // first one that responds. The others need one only if that did not show them as alive members, because the cost of a
 // push/pull grows with the cluster's size.
 func (j *joiner) joinTargets(ctx context.Context, targets []joinTarget, r joinReport) (joinReport, error) {
-	s, err := j.members.currentSession()
+	s, err := j.members.requireRunningSerf()
 	if err != nil {
 		return joinReport{}, err
 	}
@@ -81,7 +81,7 @@ func (j *joiner) joinTargets(ctx context.Context, targets []joinTarget, r joinRe
 		conflict NameConflict
 		alive    map[netip.AddrPort]bool // after the last push/pull
 	)
-	for c := range dialTargets(ctx, s.transport, targets) {
+	for c := range probeTargetsOverTCP(ctx, s.transport, targets) {
 		if c.err == nil {
 			c.err = ctx.Err()
 		}
@@ -91,7 +91,7 @@ func (j *joiner) joinTargets(ctx context.Context, targets []joinTarget, r joinRe
 		}
 		var rejection joinRejection
 		if c.err == nil {
-			rejection, c.err = j.pushPull(ctx, c.addr.String())
+			rejection, c.err = j.joinByPushPull(ctx, c.addr.String())
 		}
 		if c.err == nil {
 			r.joined++
@@ -109,7 +109,7 @@ func (j *joiner) joinTargets(ctx context.Context, targets []joinTarget, r joinRe
 		if rejection.holder != "" && !rejection.dead {
 			conflict = rejection.conflict
 			if rejection.holder != c.addr.String() {
-				j.tryPushPull(ctx, rejection.holder)
+				j.pushPullIfReachable(ctx, rejection.holder)
 			}
 		}
 	}
@@ -124,9 +124,9 @@ func (j *joiner) joinTargets(ctx context.Context, targets []joinTarget, r joinRe
 	return r, nil
 }
 
-// pushPull joins the agent at addr.
-func (j *joiner) pushPull(ctx context.Context, addr string) (joinRejection, error) {
-	s, err := j.members.currentSession()
+// joinByPushPull joins the agent at addr.
+func (j *joiner) joinByPushPull(ctx context.Context, addr string) (joinRejection, error) {
+	s, err := j.members.requireRunningSerf()
 	if err != nil {
 		return joinRejection{}, err
 	}
@@ -151,9 +151,9 @@ func (j *joiner) pushPull(ctx context.Context, addr string) (joinRejection, erro
 	}
 }
 
-// tryPushPull does a push/pull with the agent at gossipAddr, if it accepts a connection within a second. Both agents
+// pushPullIfReachable does a push/pull with the agent at gossipAddr, if it accepts a connection within a second. Both agents
 // then know whether the other has the same name or is in another cluster.
-func (j *joiner) tryPushPull(ctx context.Context, gossipAddr string) {
+func (j *joiner) pushPullIfReachable(ctx context.Context, gossipAddr string) {
 	addr, err := netip.ParseAddrPort(gossipAddr)
 	s := j.members.session.Load()
 	if err != nil || s == nil {
@@ -161,36 +161,36 @@ func (j *joiner) tryPushPull(ctx context.Context, gossipAddr string) {
 	}
 	ctx, cancel := context.WithTimeout(ctx, stragglerWait)
 	defer cancel()
-	for c := range dialTargets(ctx, s.transport, []joinTarget{{given: gossipAddr, addr: addr}}) {
+	for c := range probeTargetsOverTCP(ctx, s.transport, []joinTarget{{given: gossipAddr, addr: addr}}) {
 		if c.err == nil {
-			_, _ = j.pushPull(ctx, gossipAddr) // admission and conflicts record any rejection
+			_, _ = j.joinByPushPull(ctx, gossipAddr) // admission and conflicts record any rejection
 		}
 	}
 }
 
-// verifyClusters does a push/pull with members whose cluster is uncertain: another member reported that they are in
+// runClusterVerifier does a push/pull with members whose cluster is uncertain: another member reported that they are in
 // another cluster, or they did not respond to a ping. Admission evaluates what they send.
-func (j *joiner) verifyClusters(ctx context.Context) {
+func (j *joiner) runClusterVerifier(ctx context.Context) {
 	for {
 		select {
 		case <-j.admission.verify:
 		case <-ctx.Done():
 			return
 		}
-		for _, addr := range j.admission.takeUnverified() {
-			j.tryPushPull(ctx, addr)
+		for _, addr := range j.admission.takeUnverifiedAddrs() {
+			j.pushPullIfReachable(ctx, addr)
 		}
 		if !backoff.Sleep(ctx, max(verifyInterval, time.Duration(j.admission.memberCount())*pushPullDelayPerMember)) {
 			return
 		}
-		if j.admission.scheduleReplacedVerify() {
+		if j.admission.scheduleVerifyReplacedServers() {
 			j.members.notifyChanged() // the cluster of this agent may have changed
 		}
 	}
 }
 
-// anyTargetIsAlive reports whether another alive member has the address of a target.
-func (j *joiner) anyTargetIsAlive(targets []joinTarget) bool {
+// anyTargetIsAliveMember reports whether another alive member has the address of a target.
+func (j *joiner) anyTargetIsAliveMember(targets []joinTarget) bool {
 	if j.filter.IsIsolated() {
 		return false
 	}
@@ -212,7 +212,7 @@ func (j *joiner) aliveMemberAddrs() map[netip.AddrPort]bool {
 
 // joinMissing implements [Pool.JoinMissing].
 func (j *joiner) joinMissing(ctx context.Context, addrs []string, sources []Source) []string {
-	found, failures := querySources(ctx, j.log, sources)
+	found, failures := discoverJoinAddrs(ctx, j.log, sources)
 	missing := j.nonMemberAddrs(ctx, slices.Concat(addrs, found))
 	if len(missing) > 0 {
 		if _, err := j.joinAddresses(ctx, missing); err == nil {
@@ -233,7 +233,7 @@ func (j *joiner) nonMemberAddrs(ctx context.Context, addrs []string) []string {
 		unknown = append(unknown, f.Addr)
 	}
 	for _, t := range targets {
-		if !j.anyTargetIsAlive([]joinTarget{t}) && !slices.Contains(unknown, t.given) {
+		if !j.anyTargetIsAliveMember([]joinTarget{t}) && !slices.Contains(unknown, t.given) {
 			unknown = append(unknown, t.given)
 		}
 	}
@@ -246,9 +246,9 @@ type dialResult struct {
 	err error
 }
 
-// dialTargets dials all targets concurrently and yields each when it connects or fails. Once one has connected, the
+// probeTargetsOverTCP dials all targets concurrently and yields each when it connects or fails. Once one has connected, the
 // others have stragglerWait left.
-func dialTargets(ctx context.Context, t *transport.Transport, targets []joinTarget) func(yield func(dialResult) bool) {
+func probeTargetsOverTCP(ctx context.Context, t *transport.Transport, targets []joinTarget) func(yield func(dialResult) bool) {
 	return func(yield func(dialResult) bool) {
 		ctx, cancel := context.WithTimeout(ctx, dialTimeout)
 		defer cancel()

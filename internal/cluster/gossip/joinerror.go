@@ -58,8 +58,8 @@ func (e *JoinError) Error() string {
 // thousands, and every attempt reports them again.
 const maxListedAddrs = 10
 
-// joinTruncated joins at most maxListedAddrs texts.
-func joinTruncated(texts []string, separator string) string {
+// formatTruncatedList joins at most maxListedAddrs texts.
+func formatTruncatedList(texts []string, separator string) string {
 	if more := len(texts) - maxListedAddrs; more > 0 {
 		return strings.Join(texts[:maxListedAddrs], separator) + fmt.Sprintf(" and %d more", more)
 	}

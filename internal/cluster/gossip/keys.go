@@ -64,7 +64,7 @@ type keyringClient struct {
 type keyChange func(*serf.KeyManager, string, *serf.KeyRequestOptions) (*serf.KeyResponse, error)
 
 func (k *keyringClient) changeKeyring(change keyChange, key string, relayFactor uint8) (KeyReport, error) {
-	s, err := k.members.currentSession()
+	s, err := k.members.requireRunningSerf()
 	if err != nil {
 		return KeyReport{}, err
 	}
@@ -112,13 +112,13 @@ func (p *Pool) MemberKeys(ctx context.Context, relayFactor uint8) ([]MemberKeys,
 }
 
 func (k *keyringClient) listMemberKeys(ctx context.Context, relayFactor uint8) ([]MemberKeys, error) {
-	s, err := k.members.currentSession()
+	s, err := k.members.requireRunningSerf()
 	if err != nil {
 		return nil, err
 	}
 	responses := map[string]MemberKeys{}
 	for range keyAttempts {
-		if err := k.queryMemberKeys(ctx, s.serf, relayFactor, responses); err != nil {
+		if err := k.queryMissingMemberKeys(ctx, s.serf, relayFactor, responses); err != nil {
 			return nil, err
 		}
 		if len(k.membersWithoutResponse(responses)) == 0 {
@@ -172,8 +172,8 @@ func (k *keyringClient) membersWithoutResponse(responses map[string]MemberKeys) 
 // maxFilter is the number of names that fit into a query.
 const maxFilter = 8
 
-// queryMemberKeys queries the members that have not responded yet, and adds to responses.
-func (k *keyringClient) queryMemberKeys(ctx context.Context, s *serf.Serf, relayFactor uint8, responses map[string]MemberKeys) error {
+// queryMissingMemberKeys queries the members that have not responded yet, and adds to responses.
+func (k *keyringClient) queryMissingMemberKeys(ctx context.Context, s *serf.Serf, relayFactor uint8, responses map[string]MemberKeys) error {
 	params := s.DefaultQueryParams()
 	params.RelayFactor = relayFactor
 	if silent := k.membersWithoutResponse(responses); len(responses) > 0 && len(silent) <= maxFilter {

@@ -23,7 +23,7 @@ const firstContactTimeout = 5 * time.Second
 // Shortly after startup, Leave first waits up to 5 s for contact with the other members, because they ignore messages
 // older than those they know from before the restart.
 func (p *Pool) Leave(ctx context.Context) error {
-	running, err := p.members.currentSession()
+	running, err := p.members.requireRunningSerf()
 	if err != nil {
 		return err
 	}
@@ -75,7 +75,7 @@ func (p *Pool) YieldName(holder string) {
 	if _, port, err := net.SplitHostPort(self); err == nil {
 		holder = net.JoinHostPort(holder, port)
 	}
-	p.conflicts.recordYield(NameConflict{Name: p.members.self, Holder: holder, Rejected: self})
+	p.conflicts.recordNameYielded(NameConflict{Name: p.members.self, Holder: holder, Rejected: self})
 	p.filter.Isolate()
 }
 
@@ -84,7 +84,7 @@ func (p *Pool) YieldName(holder string) {
 // deleted, because it would still send gossip. ForceLeave waits up to 5 s until the message is sent. With prune it
 // sends the message three times, within two seconds if the network is not busy.
 func (p *Pool) ForceLeave(ctx context.Context, name string, prune bool) error {
-	s, err := p.members.currentSession()
+	s, err := p.members.requireRunningSerf()
 	if err != nil {
 		return err
 	}

@@ -12,8 +12,8 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/watchable"
 )
 
-// session holds the components of a pool that exist only while it runs.
-type session struct {
+// runningSerf holds the components of a pool that exist only while it runs.
+type runningSerf struct {
 	serf      *serf.Serf
 	transport *transport.Transport
 	previous  []string // gossip addresses of the members that were alive when the agent last stopped
@@ -24,12 +24,12 @@ type session struct {
 type membership struct {
 	kind    PoolKind
 	self    string // name of this agent in the pool
-	session atomic.Pointer[session]
+	session atomic.Pointer[runningSerf]
 	changes watchable.Value[uint64]
 }
 
-// currentSession returns the session, or an Unavailable error before the pool runs.
-func (m *membership) currentSession() (*session, error) {
+// requireRunningSerf returns the session, or an Unavailable error before the pool runs.
+func (m *membership) requireRunningSerf() (*runningSerf, error) {
 	if s := m.session.Load(); s != nil {
 		return s, nil
 	}

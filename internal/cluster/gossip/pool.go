@@ -114,7 +114,7 @@ func (p *Pool) Run(ctx context.Context, ready func()) error {
 	defer close(drained) // after Shutdown: until then serf may send events
 	work.Go(func() { p.consumeSerfEvents(drained) })
 
-	s, err := p.openSession()
+	s, err := p.openTransportAndSerf()
 	if err != nil {
 		return err
 	}
@@ -126,7 +126,7 @@ func (p *Pool) Run(ctx context.Context, ready func()) error {
 		tag := &clusterTagPublisher{members: p.members, admission: p.admission, tags: p.tags, join: p.joiner, log: p.log}
 		work.Go(func() { tag.run(ctx) })
 	}
-	work.Go(func() { p.joiner.verifyClusters(ctx) })
+	work.Go(func() { p.joiner.runClusterVerifier(ctx) })
 	ready()
 
 	var failed error
@@ -140,13 +140,13 @@ func (p *Pool) Run(ctx context.Context, ready func()) error {
 	return errors.Join(failed, s.serf.Shutdown())
 }
 
-// openSession opens the files and the transport, and starts serf.
-func (p *Pool) openSession() (*session, error) {
+// openTransportAndSerf opens the files and the transport, and starts serf.
+func (p *Pool) openTransportAndSerf() (*runningSerf, error) {
 	ring, err := keyring.Open(p.cfg.keyringPath(), p.cfg.EncryptKey, p.log)
 	if err != nil {
 		return nil, err
 	}
-	previous, err := p.cfg.prepareSnapshot()
+	previous, err := p.cfg.secureAndReadSnapshot()
 	if err != nil {
 		return nil, err
 	}
@@ -177,7 +177,7 @@ func (p *Pool) openSession() (*session, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &session{serf: s, transport: t, previous: previous}, nil
+	return &runningSerf{serf: s, transport: t, previous: previous}, nil
 }
 
 // startSerf starts serf, and checks that it admitted this agent.
@@ -216,7 +216,7 @@ func (p *Pool) serfConfig() *serf.Config {
 	// Serf's rule does not allow underscores. Admission checks names instead.
 	c.ValidateNodeNames = false
 	if p.cfg.Dir != "" {
-		c.SnapshotPath = p.cfg.filePath("snapshot")
+		c.SnapshotPath = p.cfg.poolFilePath("snapshot")
 	}
 	return c
 }
@@ -238,7 +238,7 @@ func (p *Pool) memberlistConfig(t *transport.Transport) *memberlist.Config {
 	m.DeadNodeReclaimTime = nameReclaim
 	m.Merge, m.Alive = p.admission, p.admission
 	m.DisableTcpPingsForNode = func(name string) bool { // memberlist calls it after a lost ping
-		p.admission.recordLostPing(name)
+		p.admission.verifyClusterAfterLostPing(name)
 		return false
 	}
 	m.GossipVerifyIncoming = p.cfg.VerifyIncoming
@@ -347,7 +347,7 @@ func (p *Pool) JoinMissing(ctx context.Context, addrs []string, sources []Source
 // FireUserEvent sends a message to the members that are reachable now. Each receives it at most
 // once. Name and payload together have at most 512 bytes.
 func (p *Pool) FireUserEvent(name string, payload []byte, coalesce bool) error {
-	s, err := p.members.currentSession()
+	s, err := p.members.requireRunningSerf()
 	if err != nil {
 		return err
 	}
@@ -357,7 +357,7 @@ func (p *Pool) FireUserEvent(name string, payload []byte, coalesce bool) error {
 // SetTags changes tags of this agent; an empty value deletes the tag. It waits up to 5 s until
 // another member has received the change. It fails if none did; the members then receive the
 // change later. Before the pool runs, it only stores the tags.
-func (p *Pool) SetTags(change map[string]string) error { return p.tags.set(change) }
+func (p *Pool) SetTags(change map[string]string) error { return p.tags.mergeAndPublish(change) }
 
 // SetClusterID sets and publishes this server's cluster ID. From then on this agent rejects members of other clusters.
 func (p *Pool) SetClusterID(id string) error {

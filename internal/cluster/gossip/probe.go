@@ -57,7 +57,7 @@ func (p *Pool) Probe(ctx context.Context, names ...string) ([]ProbeResult, error
 }
 
 func (p *prober) probeMembers(ctx context.Context, names []string) ([]ProbeResult, error) {
-	s, err := p.members.currentSession()
+	s, err := p.members.requireRunningSerf()
 	if err != nil {
 		return nil, err
 	}
@@ -93,7 +93,7 @@ func (p *prober) probeMembers(ctx context.Context, names []string) ([]ProbeResul
 // It takes at most a second, and returns true if the pool is not running. It sends no ping: pings carry gossip, and
 // would merge this pool with the agent's, which may belong to another cluster.
 func (p *Pool) IsAgentListening(ctx context.Context, name, host string) bool {
-	s, err := p.members.currentSession()
+	s, err := p.members.requireRunningSerf()
 	if err != nil {
 		return true
 	}
@@ -126,10 +126,10 @@ func (p *Pool) IsAgentListening(ctx context.Context, name, host string) bool {
 	return responds.Load()
 }
 
-func (p *Pool) hasOtherMemberAt(name string, addrPort netip.AddrPort) bool {
+func (p *Pool) hasOtherMemberAt(exceptName string, addrPort netip.AddrPort) bool {
 	host := addrPort.Addr().String()
 	return slices.ContainsFunc(p.members.sortedMembers(), func(m Member) bool {
-		return m.Status == StatusAlive && m.Port == addrPort.Port() && m.Addr == host && !strings.EqualFold(m.Name, name)
+		return m.Status == StatusAlive && m.Port == addrPort.Port() && m.Addr == host && !strings.EqualFold(m.Name, exceptName)
 	})
 }
 

@@ -56,7 +56,7 @@ func (r *resolver) resolveTargets(ctx context.Context, addrs []string) ([]joinTa
 		report  joinReport
 		targets []joinTarget
 		seen    = make(map[netip.AddrPort]bool)
-		local   = r.localAddresses()
+		local   = r.ownGossipAddrs()
 	)
 	for i, given := range addrs {
 		if errs[i] != nil {
@@ -110,8 +110,8 @@ func (r *resolver) defaultPort() uint16 {
 	return r.members.localMember().Port
 }
 
-// localAddresses returns the addresses at which this agent would reach itself.
-func (r *resolver) localAddresses() []netip.AddrPort {
+// ownGossipAddrs returns the addresses at which this agent would reach itself.
+func (r *resolver) ownGossipAddrs() []netip.AddrPort {
 	s := r.members.session.Load()
 	if s == nil {
 		return nil

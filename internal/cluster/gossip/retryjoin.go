@@ -114,7 +114,7 @@ func (p JoinProgress) formatFailedAddrs() string {
 	for i, f := range p.Failures {
 		addrs[i] = f.Addr
 	}
-	return joinTruncated(addrs, ", ")
+	return formatTruncatedList(addrs, ", ")
 }
 
 // RetryJoin joins a pool after startup, and retries until it has reached another agent.
@@ -163,7 +163,7 @@ func (r *RetryJoin) Run(ctx context.Context, ready func()) error {
 		if err := r.joinWithBackoff(ctx, rejoin); err != nil && ctx.Err() == nil {
 			return err
 		}
-		r.waitUntilRejoinNeeded(ctx)
+		r.monitorUntilRejoinNeeded(ctx)
 	}
 	return nil
 }
@@ -182,12 +182,12 @@ func (r *RetryJoin) joinWithBackoff(ctx context.Context, rejoin bool) error {
 	for _, s := range r.cfg.Sources {
 		names = append(names, s.Name)
 	}
-	r.log.Info("joining pool", "pool", r.pool.Kind().String(), "addresses", joinTruncated(names, ","))
+	r.log.Info("joining pool", "pool", r.pool.Kind().String(), "addresses", formatTruncatedList(names, ","))
 	r.publishProgress(JoinProgress{State: JoinTrying})
 	start, delay := time.Now(), min(firstRetry, r.cfg.Interval)
 	for attempt := 1; ; attempt++ {
 		done := r.pool.joiner.trackActiveJoin()
-		targets, report, err := r.tryAddressesThenSources(ctx, slices.Concat(addrs, sampleAddrs(previous, maxPreviousPerAttempt)))
+		targets, report, err := r.joinAddrsElseSources(ctx, slices.Concat(addrs, sampleAddrs(previous, maxPreviousPerAttempt)))
 		done()
 		if err != nil {
 			return err
@@ -210,7 +210,7 @@ func (r *RetryJoin) joinWithBackoff(ctx context.Context, rejoin bool) error {
 			delay = min(delay, max(rejoinRetry, time.Duration(r.pool.Size())*pushPullDelayPerMember))
 		}
 		r.reportFailedAttempt(attempt, report, wait)
-		if err := r.waitBeforeRetry(ctx, wait, targets); err != nil {
+		if err := r.sleepUnlessTargetJoins(ctx, wait, targets); err != nil {
 			return err
 		}
 	}
@@ -227,8 +227,8 @@ func (r *RetryJoin) maxBackoff(report joinReport, elapsed time.Duration) time.Du
 	}
 }
 
-// waitUntilRejoinNeeded blocks until the agent has to rejoin or ctx is done.
-func (r *RetryJoin) waitUntilRejoinNeeded(ctx context.Context) {
+// monitorUntilRejoinNeeded blocks until the agent has to rejoin or ctx is done.
+func (r *RetryJoin) monitorUntilRejoinNeeded(ctx context.Context) {
 	p := r.pool
 	delay := separatedRetry
 	if p.Kind() == WAN {
@@ -243,7 +243,7 @@ func (r *RetryJoin) waitUntilRejoinNeeded(ctx context.Context) {
 		if !isolated.IsZero() {
 			for _, c := range p.NameConflicts() {
 				if c.Rejected == p.admission.localAddress() {
-					p.joiner.tryPushPull(ctx, c.Holder)
+					p.joiner.pushPullIfReachable(ctx, c.Holder)
 				}
 			}
 			backoff.Sleep(ctx, max(time.Until(isolated.Add(isolationTime)), nameTakenRetry))
@@ -269,38 +269,38 @@ func (r *RetryJoin) waitUntilRejoinNeeded(ctx context.Context) {
 	}
 }
 
-// tryAddressesThenSources joins addrs. If none succeeds, it queries the sources and joins their addresses.
-func (r *RetryJoin) tryAddressesThenSources(ctx context.Context, addrs []string) ([]joinTarget, joinReport, error) {
+// joinAddrsElseSources joins addrs. If none succeeds, it queries the sources and joins their addresses.
+func (r *RetryJoin) joinAddrsElseSources(ctx context.Context, addrs []string) ([]joinTarget, joinReport, error) {
 	targets, report := r.pool.resolver.resolveTargets(ctx, addrs)
-	report, err := r.tryJoinTargets(ctx, targets, report)
+	report, err := r.joinUnlessAlreadyMember(ctx, targets, report)
 	if err != nil || report.joined > 0 || len(r.cfg.Sources) == 0 {
 		return targets, report, err
 	}
-	found, failures := querySources(ctx, r.log, r.cfg.Sources)
+	found, failures := discoverJoinAddrs(ctx, r.log, r.cfg.Sources)
 	more, next := r.pool.resolver.resolveTargets(ctx, found)
 	next.self, next.nameTaken = next.self || report.self, report.nameTaken
 	next.failures = slices.Concat(report.failures, failures, next.failures)
-	next, err = r.tryJoinTargets(ctx, more, next)
+	next, err = r.joinUnlessAlreadyMember(ctx, more, next)
 	return append(targets, more...), next, err
 }
 
-// tryJoinTargets joins the targets once. If one of them is already an alive member, because it joined this
+// joinUnlessAlreadyMember joins the targets once. If one of them is already an alive member, because it joined this
 // agent, that counts as success.
-func (r *RetryJoin) tryJoinTargets(ctx context.Context, targets []joinTarget, report joinReport) (joinReport, error) {
-	if r.pool.joiner.anyTargetIsAlive(targets) {
+func (r *RetryJoin) joinUnlessAlreadyMember(ctx context.Context, targets []joinTarget, report joinReport) (joinReport, error) {
+	if r.pool.joiner.anyTargetIsAliveMember(targets) {
 		report.joined = 1
 		return report, nil
 	}
 	return r.pool.joiner.joinTargets(ctx, targets, report)
 }
 
-// waitBeforeRetry waits for delay. It returns early if a target becomes a member because that agent joined this one.
-func (r *RetryJoin) waitBeforeRetry(ctx context.Context, delay time.Duration, targets []joinTarget) error {
+// sleepUnlessTargetJoins waits for delay. It returns early if a target becomes a member because that agent joined this one.
+func (r *RetryJoin) sleepUnlessTargetJoins(ctx context.Context, delay time.Duration, targets []joinTarget) error {
 	timer := time.NewTimer(delay)
 	defer timer.Stop()
 	for {
 		_, changed := r.pool.Changes().Watch()
-		if r.pool.joiner.anyTargetIsAlive(targets) {
+		if r.pool.joiner.anyTargetIsAliveMember(targets) {
 			return ctx.Err()
 		}
 		select {

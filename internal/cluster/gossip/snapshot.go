@@ -13,14 +13,14 @@ import (
 	"strings"
 )
 
-// prepareSnapshot restricts the snapshot file and its directory to this user, because serf would
+// secureAndReadSnapshot restricts the snapshot file and its directory to this user, because serf would
 // make them readable to all. It returns the gossip addresses of the members that were alive when
 // the agent stopped, without its own.
-func (c Config) prepareSnapshot() (previous []string, err error) {
+func (c Config) secureAndReadSnapshot() (previousMemberAddrs []string, err error) {
 	if c.Dir == "" {
 		return nil, nil
 	}
-	file := c.filePath("snapshot")
+	file := c.poolFilePath("snapshot")
 	dir := filepath.Dir(file)
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return nil, fmt.Errorf("create gossip directory: %w", err)
@@ -36,14 +36,14 @@ func (c Config) prepareSnapshot() (previous []string, err error) {
 	if err := os.Chmod(file, 0o600); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return nil, fmt.Errorf("protect gossip snapshot: %w", err)
 	}
-	alive := readSnapshot(f, c.RejoinAfterLeave)
+	alive := parseAliveMemberAddrs(f, c.RejoinAfterLeave)
 	delete(alive, c.memberName())
 	return slices.Sorted(maps.Values(alive)), nil
 }
 
-// readSnapshot returns the addresses, by name, of the members that were alive at the end of a Serf snapshot. It skips
+// parseAliveMemberAddrs returns the addresses, by name, of the members that were alive at the end of a Serf snapshot. It skips
 // unknown lines: addresses in a corrupt file are lost, which only makes the join slower.
-func readSnapshot(r io.Reader, rejoinAfterLeave bool) map[string]string {
+func parseAliveMemberAddrs(r io.Reader, rejoinAfterLeave bool) map[string]string {
 	alive := make(map[string]string)
 	for lines := bufio.NewScanner(r); lines.Scan(); {
 		line := lines.Text()

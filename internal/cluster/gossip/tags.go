@@ -23,8 +23,8 @@ func (t *localTags) get() map[string]string {
 	return maps.Clone(t.current)
 }
 
-// set implements [Pool.SetTags].
-func (t *localTags) set(change map[string]string) error {
+// mergeAndPublish implements [Pool.SetTags].
+func (t *localTags) mergeAndPublish(change map[string]string) error {
 	t.changing <- struct{}{}
 	defer func() { <-t.changing }()
 	next := maps.Clone(t.current)

@@ -154,10 +154,10 @@ func (s *Store) Get() Identity { return s.current.Get() }
 func (s *Store) Join(cluster string, strict bool) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.joinLocked(cluster, strict, s.current.Get().Recovery)
+	return s.persistClusterLocked(cluster, strict, s.current.Get().Recovery)
 }
 
-func (s *Store) joinLocked(cluster string, strict bool, recovery Recovery) error {
+func (s *Store) persistClusterLocked(cluster string, strict bool, recovery Recovery) error {
 	id := s.current.Get()
 	if id.Cluster != "" && id.Cluster != cluster {
 		return failure.Newf(failure.Conflict, "this server belongs to cluster %s and cannot join cluster %s: %s",
@@ -227,14 +227,14 @@ func (s *Store) ReserveForCluster(cluster string, d time.Duration) error {
 	if id := s.current.Get(); id.Cluster != "" && id.Cluster != cluster {
 		return failure.Newf(failure.Conflict, "it belongs to cluster %s", ShortClusterID(id.Cluster))
 	}
-	if err := s.checkReservationLocked(cluster); err != nil {
+	if err := s.checkNotReservedElsewhereLocked(cluster); err != nil {
 		return err
 	}
 	s.reservedFor, s.reservedUntil = cluster, time.Now().Add(d)
 	return nil
 }
 
-func (s *Store) checkReservationLocked(cluster string) error {
+func (s *Store) checkNotReservedElsewhereLocked(cluster string) error {
 	if s.reservedFor != "" && s.reservedFor != cluster && time.Now().Before(s.reservedUntil) {
 		return failure.Newf(failure.Conflict, "it has promised to join the new cluster %s", ShortClusterID(s.reservedFor))
 	}
@@ -324,19 +324,19 @@ func (s *Store) AdmitPeer(p Peer, isRaft bool) error {
 	case !isRaft:
 		return nil
 	case id.Cluster != "" || id.ByLog:
-		return s.checkRecoveryLocked(p)
+		return s.checkRecoveryOrSupersedeLocked(p)
 	case p.Cluster == "" && id.Recovery != Recovery{}:
-		return s.checkRecoveryLocked(p)
+		return s.checkRecoveryOrSupersedeLocked(p)
 	case p.Cluster == "" && p.Recovery == Recovery{}:
 		return nil
 	case p.Cluster == "": // a cluster without an ID
 		id.Recovery = p.Recovery
 		return s.save(id)
 	}
-	if err := s.checkReservationLocked(p.Cluster); err != nil {
+	if err := s.checkNotReservedElsewhereLocked(p.Cluster); err != nil {
 		return err
 	}
-	return s.joinLocked(p.Cluster, p.Strict, p.Recovery)
+	return s.persistClusterLocked(p.Cluster, p.Strict, p.Recovery)
 }
 
 // AdmitLegacyPeer checks a connection whose peer sends no identity, as versions without identities do. It fails with

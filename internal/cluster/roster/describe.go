@@ -69,7 +69,7 @@ func (r *Roster) requestDescription(ctx context.Context, addr string, old confir
 	if err != nil {
 		return nil, err
 	}
-	return legacyDescription(addr, proof, old.member, r.cfg.Gossip.Members())
+	return describeLegacyServer(addr, proof, old.member, r.cfg.Gossip.Members())
 }
 
 // helloIdentity returns the identity for connections to unconfirmed addresses. Servers of other clusters reject it.
@@ -88,10 +88,10 @@ type LegacyProof struct {
 	ACLPhase string
 }
 
-// legacyDescription describes an older server by the gossip member that agrees with its proof, or else by previous, its
+// describeLegacyServer describes an older server by the gossip member that agrees with its proof, or else by previous, its
 // last description. Such a server cannot report that it is leaving, and a cluster of two would lose its quorum if it
 // were removed only after it has stopped. So gossip is trusted about that, until the server is upgraded.
-func legacyDescription(addr string, proof LegacyProof, previous gossip.Member, members []gossip.Member) (*description, error) {
+func describeLegacyServer(addr string, proof LegacyProof, previous gossip.Member, members []gossip.Member) (*description, error) {
 	agrees := func(m gossip.Member) bool {
 		s, ok := gossip.ServerFromMember(m)
 		return ok && s.Addr == addr && s.ID == identity.NodeIDFromRaftID(s.RaftID) && (proof.RaftID == "" || proof.RaftID == s.RaftID)
@@ -106,7 +106,7 @@ func legacyDescription(addr string, proof LegacyProof, previous gossip.Member, m
 		if m.Name == previous.Name {
 			score += 2
 		}
-		if isAlive(m.Status) {
+		if isAliveOrLeaving(m.Status) {
 			score += 3 // a server that was renamed is listed as failed under its previous name
 		}
 		if score > bestScore && agrees(m) {
@@ -122,8 +122,8 @@ func legacyDescription(addr string, proof LegacyProof, previous gossip.Member, m
 	return descriptionFromMember(best.WithACLPhase(proof.ACLPhase)), nil
 }
 
-// checkDescription returns the server that d describes, if it is the one that belongs at addr.
-func (r *Roster) checkDescription(addr string, t *target, d *description) (gossip.Server, error) {
+// validateDescribedServer returns the server that d describes, if it is the one that belongs at addr.
+func (r *Roster) validateDescribedServer(addr string, t *target, d *description) (gossip.Server, error) {
 	s, ok := gossip.ServerFromMember(d.toMember())
 	switch {
 	case !ok || s.Datacenter != r.cfg.Datacenter:
@@ -148,4 +148,6 @@ func (r *Roster) checkDescription(addr string, t *target, d *description) (gossi
 	return s, fmt.Errorf("server %s responds there, but has not joined the gossip pool", s.Name)
 }
 
-func isAlive(s gossip.Status) bool { return s == gossip.StatusAlive || s == gossip.StatusLeaving }
+func isAliveOrLeaving(s gossip.Status) bool {
+	return s == gossip.StatusAlive || s == gossip.StatusLeaving
+}

@@ -56,8 +56,8 @@ func (c claimSet) containsAny(name, nodeID, raftID string) bool {
 }
 
 // findGossipEntry returns the member that gossip has for a confirmed server.
-func findGossipEntry(s gossip.Server, hints []gossip.Server) (gossip.Server, bool) {
-	for _, h := range hints {
+func findGossipEntry(s gossip.Server, gossipServers []gossip.Server) (gossip.Server, bool) {
+	for _, h := range gossipServers {
 		if h.Name == s.Name && h.RaftID == s.RaftID && h.Addr == s.Addr {
 			return h, true
 		}
@@ -65,9 +65,9 @@ func findGossipEntry(s gossip.Server, hints []gossip.Server) (gossip.Server, boo
 	return gossip.Server{}, false
 }
 
-// sortConfirmed decides between real servers with the same name or ID, such as a server and a clone of its host. The
+// sortConfirmedByPrecedence decides between real servers with the same name or ID, such as a server and a clone of its host. The
 // one in the Raft configuration comes first, then the one in gossip, then the one that responded first.
-func (n *snapshot) sortConfirmed(hints []gossip.Server) {
+func (n *snapshot) sortConfirmedByPrecedence(gossipServers []gossip.Server) {
 	score := func(c confirmation) (score int) {
 		if c.responds {
 			score += 4
@@ -75,7 +75,7 @@ func (n *snapshot) sortConfirmed(hints []gossip.Server) {
 		if slices.Contains(n.peers, Peer{c.server.RaftID, c.server.Addr}) {
 			score += 2
 		}
-		if h, ok := findGossipEntry(c.server, hints); ok && isAlive(h.Status) {
+		if h, ok := findGossipEntry(c.server, gossipServers); ok && isAliveOrLeaving(h.Status) {
 			score++
 		}
 		return score
@@ -85,9 +85,9 @@ func (n *snapshot) sortConfirmed(hints []gossip.Server) {
 	})
 }
 
-// listServers returns this agent if it is a server, the confirmed servers, and the hints that do not claim the name or an ID of a
+// mergeWithGossip returns this agent if it is a server, the confirmed servers, and the hints that do not claim the name or an ID of a
 // server that responds. It is sorted by name.
-func (n *snapshot) listServers(local gossip.Member, hints []gossip.Server) []listedServer {
+func (n *snapshot) mergeWithGossip(local gossip.Member, gossipServers []gossip.Server) []listedServer {
 	var all []listedServer
 	taken, addrs, names := claimSet{}, map[string]bool{}, map[string]bool{}
 	add := func(s listedServer) {
@@ -107,13 +107,13 @@ func (n *snapshot) listServers(local gossip.Member, hints []gossip.Server) []lis
 			add(listedServer{s, levelResponding, c.member})
 		} else if c.disputed {
 			add(listedServer{s, levelDisputed, c.member})
-		} else if h, ok := findGossipEntry(s, hints); ok {
+		} else if h, ok := findGossipEntry(s, gossipServers); ok {
 			s.Status = h.Status
 			add(listedServer{s, levelUnresponsive, c.member})
 		}
 	}
-	protected := protectedClaims(all)
-	for _, h := range hints {
+	protected := protectedNamesAndIDs(all)
+	for _, h := range gossipServers {
 		h.ACLPhase, h.Restored = "", 0
 		switch {
 		case names[h.Name] || protected.containsAny(h.Name, h.ID, h.RaftID):
@@ -127,8 +127,8 @@ func (n *snapshot) listServers(local gossip.Member, hints []gossip.Server) []lis
 	return all
 }
 
-// protectedClaims returns the names and IDs of the servers about which gossip is ignored.
-func protectedClaims(servers []listedServer) claimSet {
+// protectedNamesAndIDs returns the names and IDs of the servers about which gossip is ignored.
+func protectedNamesAndIDs(servers []listedServer) claimSet {
 	c := claimSet{}
 	for _, s := range servers {
 		if s.level >= levelDisputed {
@@ -139,7 +139,7 @@ func protectedClaims(servers []listedServer) claimSet {
 }
 
 func (r *Roster) listServers() []listedServer {
-	return r.current.Load().listServers(r.cfg.Gossip.LocalMember(), r.cfg.Gossip.Servers())
+	return r.current.Load().mergeWithGossip(r.cfg.Gossip.LocalMember(), r.cfg.Gossip.Servers())
 }
 
 // Servers returns the servers that have described themselves, and those whose ID and address are in the Raft
@@ -159,30 +159,30 @@ func (r *Roster) ServersAndUnconfirmed() (known, others []gossip.Server) {
 		}
 	}
 	return known, slices.DeleteFunc(others, func(o gossip.Server) bool {
-		return slices.ContainsFunc(known, func(s gossip.Server) bool { return s.Addr == o.Addr && isAlive(s.Status) })
+		return slices.ContainsFunc(known, func(s gossip.Server) bool { return s.Addr == o.Addr && isAliveOrLeaving(s.Status) })
 	})
 }
 
 // Members returns the members of the pool, sorted by name, without those that claim the name or node ID of a server that
 // responds. A server is alive or leaving only if it responds: if only gossip reports that, it has gossip.StatusNone.
 func (r *Roster) Members() []gossip.Member {
-	members, _ := r.membersWithStatus(gossip.StatusNone)
+	members, _ := r.membersMarkingUnconfirmed(gossip.StatusNone)
 	return members
 }
 
-// membersWithStatus returns the members, with unconfirmedStatus for servers that are alive in gossip but do not
+// membersMarkingUnconfirmed returns the members, with unconfirmedStatus for servers that are alive in gossip but do not
 // respond, and whether any server responds.
-func (r *Roster) membersWithStatus(unconfirmedStatus gossip.Status) (members []gossip.Member, anyResponds bool) {
+func (r *Roster) membersMarkingUnconfirmed(unconfirmedStatus gossip.Status) (members []gossip.Member, anyResponds bool) {
 	all := r.cfg.Gossip.Members()
-	var hints []gossip.Server
+	var gossipServers []gossip.Server
 	hinted := map[string]gossip.Member{}
 	for _, m := range all {
 		if s, ok := gossip.ServerFromMember(m); ok {
-			hints, hinted[m.Name] = append(hints, s), m
+			gossipServers, hinted[m.Name] = append(gossipServers, s), m
 		}
 	}
-	servers := r.current.Load().listServers(r.cfg.Gossip.LocalMember(), hints)
-	protected := protectedClaims(servers)
+	servers := r.current.Load().mergeWithGossip(r.cfg.Gossip.LocalMember(), gossipServers)
+	protected := protectedNamesAndIDs(servers)
 	members = slices.DeleteFunc(slices.Clone(all), func(m gossip.Member) bool {
 		_, isServer := hinted[m.Name]
 		return isServer || protected.containsAny(m.Name, m.Tags["id"], "")
@@ -192,7 +192,7 @@ func (r *Roster) membersWithStatus(unconfirmedStatus gossip.Status) (members []g
 		if s.level < levelUnresponsive {
 			m = hinted[s.Name]
 		}
-		if m.Status = s.Status; s.level != levelResponding && isAlive(s.Status) {
+		if m.Status = s.Status; s.level != levelResponding && isAliveOrLeaving(s.Status) {
 			m.Status = unconfirmedStatus
 		}
 		members, anyResponds = append(members, m), anyResponds || s.level == levelResponding
@@ -211,7 +211,7 @@ func (r *Roster) RoutingSource() RoutingSource { return RoutingSource{r} }
 // server responds, it returns what gossip reports: a request then does not wait for a probe, and its error shows what is wrong
 // with the connection. TLS keeps it from reaching a host that is not a server.
 func (s RoutingSource) Members() []gossip.Member {
-	if members, anyResponds := s.roster.membersWithStatus(gossip.StatusFailed); anyResponds {
+	if members, anyResponds := s.roster.membersMarkingUnconfirmed(gossip.StatusFailed); anyResponds {
 		return members
 	}
 	return s.roster.cfg.Gossip.Members()
@@ -228,7 +228,7 @@ func (r *Roster) ConfirmedAddress(raftID string) string { return r.current.Load(
 // number of members.
 func (r *Roster) RespondingServers() []gossip.Server {
 	var servers []gossip.Server
-	for _, s := range r.current.Load().listServers(r.cfg.Gossip.LocalMember(), nil) {
+	for _, s := range r.current.Load().mergeWithGossip(r.cfg.Gossip.LocalMember(), nil) {
 		if s.level == levelResponding {
 			servers = append(servers, s.Server)
 		}

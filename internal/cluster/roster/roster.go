@@ -142,32 +142,32 @@ func (r *Roster) Run(ctx context.Context, ready func()) error {
 		})
 	}
 	_, gossipChanged := r.cfg.Gossip.Changes().Watch()
-	hints := r.cfg.Gossip.Servers()
+	gossipServers := r.cfg.Gossip.Servers()
 	ready()
 	for changed := true; ; {
-		changed = r.updatePeers() || changed
-		r.updateTargets(hints)
+		changed = r.refreshRaftPeers() || changed
+		r.syncProbeTargets(gossipServers)
 		if changed {
-			r.publishSnapshot(hints)
+			r.publishSnapshot(gossipServers)
 		}
 		changed = false
 		select {
-		case <-time.After(r.startProbes(start)):
+		case <-time.After(r.startDueProbes(start)):
 		case <-r.wake:
 		case result := <-results:
 			changed = r.recordProbe(result)
 		case <-gossipChanged:
 			_, gossipChanged = r.cfg.Gossip.Changes().Watch()
-			hints, changed = r.cfg.Gossip.Servers(), true
+			gossipServers, changed = r.cfg.Gossip.Servers(), true
 		case <-ctx.Done():
 			return nil
 		}
 	}
 }
 
-// updatePeers reads the Raft configuration and reports whether it has changed. A client agent takes it from the servers
+// refreshRaftPeers reads the Raft configuration and reports whether it has changed. A client agent takes it from the servers
 // that respond, and keeps the last one while none does.
-func (r *Roster) updatePeers() bool {
+func (r *Roster) refreshRaftPeers() bool {
 	var peers []Peer
 	if r.cfg.Peers != nil {
 		peers = r.cfg.Peers()
@@ -185,11 +185,11 @@ func (r *Roster) updatePeers() bool {
 	return true
 }
 
-// updateTargets adds the addresses in gossip and Raft, and deletes others at which no server responds.
-func (r *Roster) updateTargets(hints []gossip.Server) {
+// syncProbeTargets adds the addresses in gossip and Raft, and deletes others at which no server responds.
+func (r *Roster) syncProbeTargets(gossipServers []gossip.Server) {
 	self, _ := gossip.ServerFromMember(r.cfg.Gossip.LocalMember())
 	byAddr, inRaft := map[string][]gossip.Server{}, map[string]bool{}
-	for _, h := range hints {
+	for _, h := range gossipServers {
 		byAddr[h.Addr] = append(byAddr[h.Addr], h)
 	}
 	for _, p := range r.peers {
@@ -205,19 +205,21 @@ func (r *Roster) updateTargets(hints []gossip.Server) {
 	for addr, t := range r.targets {
 		t.stale = t.stale || !slices.Equal(t.hints, byAddr[addr])
 		t.hints, t.inRaft = byAddr[addr], inRaft[addr]
-		if len(t.hints) == 0 && !t.isTrusted() && !t.probing {
+		if len(t.hints) == 0 && !t.hasNonGossipEvidence() && !t.probing {
 			delete(r.targets, addr)
 		}
 	}
 }
 
-// isTrusted reports whether more than gossip indicates that there is a server at the address.
-func (t *target) isTrusted() bool { return t.responds || t.disputed || t.inRaft || t.awaited }
+// hasNonGossipEvidence reports whether more than gossip indicates that there is a server at the address.
+func (t *target) hasNonGossipEvidence() bool {
+	return t.responds || t.disputed || t.inRaft || t.awaited
+}
 
 // shouldProbe reports whether a hint is a reason to probe and accept a server. A client agent that has not reached any
 // server yet also tries those that have failed or left, because that may be forged and it has no other source.
 func (r *Roster) shouldProbe(h gossip.Server) bool {
-	return isAlive(h.Status) || r.cfg.Peers == nil && len(r.peers) == 0
+	return isAliveOrLeaving(h.Status) || r.cfg.Peers == nil && len(r.peers) == 0
 }
 
 func (r *Roster) probeInterval() time.Duration {
@@ -227,8 +229,8 @@ func (r *Roster) probeInterval() time.Duration {
 	return max(clientInterval, time.Duration(r.cfg.Gossip.Size())*intervalPerMember)
 }
 
-// startProbes starts the probes that are due, and returns the time until the next one is.
-func (r *Roster) startProbes(start func(addr string, old confirmation)) time.Duration {
+// startDueProbes starts the probes that are due, and returns the time until the next one is.
+func (r *Roster) startDueProbes(start func(addr string, old confirmation)) time.Duration {
 	interval := r.probeInterval()
 	wait, unconfirmed := interval, 0
 	var due []string
@@ -238,9 +240,9 @@ func (r *Roster) startProbes(start func(addr string, old confirmation)) time.Dur
 			left = min(left, time.Until(t.lastProbe.Add(interval/probesPerInterval)))
 		}
 		switch {
-		case t.probing && !t.isTrusted():
+		case t.probing && !t.hasNonGossipEvidence():
 			unconfirmed++
-		case t.probing || !t.isTrusted() && !slices.ContainsFunc(t.hints, r.shouldProbe):
+		case t.probing || !t.hasNonGossipEvidence() && !slices.ContainsFunc(t.hints, r.shouldProbe):
 		case left > 0:
 			wait = min(wait, left)
 		default:
@@ -251,7 +253,7 @@ func (r *Roster) startProbes(start func(addr string, old confirmation)) time.Dur
 	slices.SortFunc(due, func(a, b string) int { return r.targets[a].lastProbe.Compare(r.targets[b].lastProbe) })
 	for _, addr := range due {
 		t := r.targets[addr]
-		if !t.isTrusted() {
+		if !t.hasNonGossipEvidence() {
 			if unconfirmed++; unconfirmed > maxUnconfirmedProbes {
 				continue
 			}
@@ -268,7 +270,7 @@ func (r *Roster) recordProbe(result probeResult) (changed bool) {
 	t.probing = false
 	var server gossip.Server
 	if err == nil {
-		server, err = r.checkDescription(result.addr, t, result.desc)
+		server, err = r.validateDescribedServer(result.addr, t, result.desc)
 	}
 	if t.since.IsZero() || t.responds != (err == nil) {
 		t.responds, t.since, t.warned, changed = err == nil, now, false, true
@@ -277,7 +279,7 @@ func (r *Roster) recordProbe(result probeResult) (changed bool) {
 		changed = changed || server != t.server
 		t.member, t.server, t.peers = result.desc.toMember(), server, result.desc.Peers
 		hint, ok := findGossipEntry(server, t.hints)
-		t.disputed = server.Status == gossip.StatusAlive && (!ok || !isAlive(hint.Status))
+		t.disputed = server.Status == gossip.StatusAlive && (!ok || !isAliveOrLeaving(hint.Status))
 		t.nextProbe = now.Add(r.probeInterval())
 		return changed
 	}
@@ -287,7 +289,7 @@ func (r *Roster) recordProbe(result probeResult) (changed bool) {
 		t.disputed, changed = false, true
 	}
 	t.nextProbe = now.Add(min(max(minRetryDelay, failing/4), max(clientInterval, r.probeInterval())))
-	alive := slices.ContainsFunc(t.hints, func(h gossip.Server) bool { return isAlive(h.Status) })
+	alive := slices.ContainsFunc(t.hints, func(h gossip.Server) bool { return isAliveOrLeaving(h.Status) })
 	if alive && failing >= warnAfter && !t.warned {
 		t.warned = true
 		r.cfg.Logger.Warn("gossip reports a server that cannot be confirmed on its RPC port: check the network and the TLS settings",
@@ -297,7 +299,7 @@ func (r *Roster) recordProbe(result probeResult) (changed bool) {
 }
 
 // publishSnapshot replaces the snapshot that readers see.
-func (r *Roster) publishSnapshot(hints []gossip.Server) {
+func (r *Roster) publishSnapshot(gossipServers []gossip.Server) {
 	next := &snapshot{peers: r.peers, probed: map[string]bool{}, addresses: map[string]string{}}
 	for addr, t := range r.targets {
 		next.probed[addr] = !t.since.IsZero()
@@ -305,8 +307,8 @@ func (r *Roster) publishSnapshot(hints []gossip.Server) {
 			next.confirmed = append(next.confirmed, t.confirmation)
 		}
 	}
-	next.sortConfirmed(hints)
-	for _, s := range next.listServers(r.cfg.Gossip.LocalMember(), hints) {
+	next.sortConfirmedByPrecedence(gossipServers)
+	for _, s := range next.mergeWithGossip(r.cfg.Gossip.LocalMember(), gossipServers) {
 		if s.level >= levelUnresponsive && s.Status == gossip.StatusAlive {
 			next.addresses[s.RaftID] = s.Addr
 		}

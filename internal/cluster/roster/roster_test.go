@@ -399,7 +399,7 @@ func TestLegacyDescription(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			got := ""
-			d, err := legacyDescription("10.0.0.2:8300", LegacyProof{RaftID: "id-s2", ACLPhase: "permissive"}, c.previous, c.members)
+			d, err := describeLegacyServer("10.0.0.2:8300", LegacyProof{RaftID: "id-s2", ACLPhase: "permissive"}, c.previous, c.members)
 			if err == nil {
 				got = formatOtherMembers([]gossip.Member{d.toMember()})
 				if phase := d.Tags["acl_phase"]; phase != "permissive" {

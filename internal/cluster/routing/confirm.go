@@ -47,18 +47,18 @@ type remoteProber struct {
 	probes  sync.WaitGroup
 }
 
-// correctGossip records the servers that gossip reports outside the local datacenter, and adds to found those that respond
+// trackAndReinsertResponding records the servers that gossip reports outside the local datacenter, and adds to found those that respond
 // although gossip reports otherwise. It returns the endpoints that respond.
-func (rs *remoteProber) correctGossip(found map[string]map[serverKey]gossip.Server, local string) map[endpoint]bool {
+func (rs *remoteProber) trackAndReinsertResponding(serversByDC map[string]map[serverKey]gossip.Server, localDC string) map[endpoint]bool {
 	if rs.probe == nil {
 		return nil
 	}
 	for _, r := range rs.known {
 		r.disputed = true
 	}
-	for dc, servers := range found {
+	for dc, servers := range serversByDC {
 		for _, s := range servers {
-			if dc == local || s.Status == gossip.StatusFailed {
+			if dc == localDC || s.Status == gossip.StatusFailed {
 				continue
 			}
 			r := rs.known[endpointOf(s)]
@@ -75,7 +75,7 @@ func (rs *remoteProber) correctGossip(found map[string]map[serverKey]gossip.Serv
 		case r.responds:
 			responding[e] = true
 			if r.disputed {
-				reinsertServer(found, r.server)
+				reinsertServer(serversByDC, r.server)
 			}
 		case r.disputed && !r.probing:
 			delete(rs.known, e)
@@ -85,11 +85,11 @@ func (rs *remoteProber) correctGossip(found map[string]map[serverKey]gossip.Serv
 }
 
 // reinsertServer adds s to found, in place of the failed servers at its address.
-func reinsertServer(found map[string]map[serverKey]gossip.Server, s gossip.Server) {
-	servers := found[s.Datacenter]
+func reinsertServer(serversByDC map[string]map[serverKey]gossip.Server, s gossip.Server) {
+	servers := serversByDC[s.Datacenter]
 	if servers == nil {
 		servers = map[serverKey]gossip.Server{}
-		found[s.Datacenter] = servers
+		serversByDC[s.Datacenter] = servers
 	}
 	maps.DeleteFunc(servers, func(_ serverKey, other gossip.Server) bool { return other.Addr == s.Addr })
 	if _, taken := servers[serverKeyOf(s)]; taken { // the server may really have moved, so both addresses are listed
@@ -99,8 +99,8 @@ func reinsertServer(found map[string]map[serverKey]gossip.Server, s gossip.Serve
 	servers[serverKeyOf(s)] = s
 }
 
-// startProbes starts the probes that are due. It returns a channel that delivers when the next one is, or nil.
-func (rs *remoteProber) startProbes(ctx context.Context) <-chan time.Time {
+// startDueProbes starts the probes that are due. It returns a channel that delivers when the next one is, or nil.
+func (rs *remoteProber) startDueProbes(ctx context.Context) <-chan time.Time {
 	if len(rs.known) == 0 {
 		return nil
 	}

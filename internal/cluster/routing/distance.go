@@ -18,9 +18,9 @@ const (
 	rttTolerance = 2 * time.Millisecond
 )
 
-// sortNearestFirst sorts the servers of other datacenters by distance, and reports whether the order changed. The
+// sortRemoteServersByDistance sorts the servers of other datacenters by distance, and reports whether the order changed. The
 // order of servers that are equally near stays the same. Failed servers stay last.
-func (r *Router) sortNearestFirst(t *serverTable) bool {
+func (r *Router) sortRemoteServersByDistance(t *serverTable) bool {
 	if r.cfg.Distance == nil {
 		return false
 	}
@@ -29,14 +29,14 @@ func (r *Router) sortNearestFirst(t *serverTable) bool {
 		if dc == r.cfg.Datacenter || len(servers) < 2 {
 			continue
 		}
-		sorted := r.sortedByDistance(servers)
+		sorted := r.preferAliveThenNear(servers)
 		changed = changed || !slices.Equal(sorted, servers)
 		t.byDC[dc] = sorted
 	}
 	return changed
 }
 
-func (r *Router) sortedByDistance(servers []gossip.Server) []gossip.Server {
+func (r *Router) preferAliveThenNear(servers []gossip.Server) []gossip.Server {
 	distances := make(map[serverKey]time.Duration, len(servers))
 	nearest := time.Duration(math.MaxInt64)
 	for _, s := range servers {

@@ -10,17 +10,17 @@ import (
 
 // refreshTable updates the table from the sources and keeps the order of known servers.
 func (r *Router) refreshTable() {
-	found, members := r.readSources()
-	responding := r.prober.correctGossip(found, r.cfg.Datacenter)
+	serversByDC, members := r.collectGossipServers()
+	responding := r.prober.trackAndReinsertResponding(serversByDC, r.cfg.Datacenter)
 	r.updateTable(func(t *serverTable) bool {
-		next := make(map[string][]gossip.Server, len(found))
-		for dc, servers := range found {
+		next := make(map[string][]gossip.Server, len(serversByDC))
+		for dc, servers := range serversByDC {
 			next[dc] = mergeKeepingOrder(t.byDC[dc], servers)
 		}
 		before := t.byDC
 		changed := t.members != members || !maps.Equal(t.responding, responding)
 		t.byDC, t.members, t.responding = next, members, responding
-		r.sortNearestFirst(t)
+		r.sortRemoteServersByDistance(t)
 		return changed || !maps.EqualFunc(before, t.byDC, slices.Equal)
 	})
 }
@@ -35,15 +35,15 @@ func serverKeyOf(s gossip.Server) serverKey {
 	return serverKey{name: s.Name}
 }
 
-// readSources returns the servers of all sources by datacenter, and the number of members.
-func (r *Router) readSources() (found map[string]map[serverKey]gossip.Server, members int) {
-	found = make(map[string]map[serverKey]gossip.Server)
+// collectGossipServers returns the servers of all sources by datacenter, and the number of members.
+func (r *Router) collectGossipServers() (serversByDC map[string]map[serverKey]gossip.Server, memberCount int) {
+	serversByDC = make(map[string]map[serverKey]gossip.Server)
 	// owner is the source whose servers of a datacenter count. Without it, a server that left the LAN pool
 	// would return with its WAN address, because the WAN pool still knows it.
 	owner := map[string]int{r.cfg.Datacenter: 0}
 	for i, source := range r.cfg.Sources {
 		for _, m := range source.Members() {
-			members++
+			memberCount++
 			s, ok := gossip.ServerFromMember(m)
 			if !ok {
 				continue
@@ -52,40 +52,40 @@ func (r *Router) readSources() (found map[string]map[serverKey]gossip.Server, me
 				owner[s.Datacenter] = i
 			}
 			if owner[s.Datacenter] == i && s.Status != gossip.StatusLeft && s.Status != gossip.StatusNone {
-				addServer(found, s)
+				putServerPreferringAlive(serversByDC, s)
 			}
 		}
 	}
-	return found, members
+	return serversByDC, memberCount
 }
 
-func addServer(found map[string]map[serverKey]gossip.Server, s gossip.Server) {
-	dc := found[s.Datacenter]
+func putServerPreferringAlive(serversByDC map[string]map[serverKey]gossip.Server, s gossip.Server) {
+	dc := serversByDC[s.Datacenter]
 	if dc == nil {
 		dc = make(map[serverKey]gossip.Server)
-		found[s.Datacenter] = dc
+		serversByDC[s.Datacenter] = dc
 	}
 	// Gossip reports a renamed server under both names for some time: the alive member counts.
-	if old, ok := dc[serverKeyOf(s)]; !ok || statusRank(s) < statusRank(old) {
+	if old, ok := dc[serverKeyOf(s)]; !ok || failedLastRank(s) < failedLastRank(old) {
 		dc[serverKeyOf(s)] = s
 	}
 }
 
 // mergeKeepingOrder returns the found servers in the order of old. New servers get random positions after the first, so
 // that the current server stays the same.
-func mergeKeepingOrder(old []gossip.Server, found map[serverKey]gossip.Server) []gossip.Server {
-	next := make([]gossip.Server, 0, len(found))
-	placed := make(map[serverKey]bool, len(found))
+func mergeKeepingOrder(old []gossip.Server, serversByDC map[serverKey]gossip.Server) []gossip.Server {
+	next := make([]gossip.Server, 0, len(serversByDC))
+	placed := make(map[serverKey]bool, len(serversByDC))
 	for _, o := range old {
-		if s, ok := found[serverKeyOf(o)]; ok {
+		if s, ok := serversByDC[serverKeyOf(o)]; ok {
 			next = append(next, s)
 			placed[serverKeyOf(o)] = true
 		}
 	}
 	if len(next) == 0 {
-		return shuffledCopy(slices.Collect(maps.Values(found)))
+		return shuffledAliveFirst(slices.Collect(maps.Values(serversByDC)))
 	}
-	for k, s := range found {
+	for k, s := range serversByDC {
 		if !placed[k] {
 			next = slices.Insert(next, 1+rand.IntN(len(next)), s)
 		}

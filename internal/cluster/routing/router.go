@@ -90,7 +90,7 @@ func (r *Router) Run(ctx context.Context, ready func()) error {
 	defer r.prober.probes.Wait()
 	for _, s := range r.cfg.Sources {
 		_, next := s.Changes().Watch() // before the first read, to miss no change
-		watchers.Go(func() { watchSource(ctx, s, next, changed) })
+		watchers.Go(func() { forwardSourceChanges(ctx, s, next, changed) })
 	}
 	r.refreshTable()
 	ready()
@@ -102,7 +102,7 @@ func (r *Router) Run(ctx context.Context, ready func()) error {
 		select {
 		case <-changed:
 			r.refreshTable()
-		case <-r.prober.startProbes(ctx):
+		case <-r.prober.startDueProbes(ctx):
 		case result := <-r.prober.results:
 			if r.prober.recordProbe(result) {
 				r.refreshTable()
@@ -111,15 +111,15 @@ func (r *Router) Run(ctx context.Context, ready func()) error {
 			r.shuffleServers()
 			rebalance.Reset(r.nextRebalanceDelay())
 		case <-measure.C:
-			r.updateTable(r.sortNearestFirst)
+			r.updateTable(r.sortRemoteServersByDistance)
 		case <-ctx.Done():
 			return nil
 		}
 	}
 }
 
-// watchSource sends to changed when the source changes.
-func watchSource(ctx context.Context, s Source, next <-chan struct{}, changed chan<- struct{}) {
+// forwardSourceChanges sends to changed when the source changes.
+func forwardSourceChanges(ctx context.Context, s Source, next <-chan struct{}, changed chan<- struct{}) {
 	for {
 		select {
 		case <-next:
@@ -161,18 +161,18 @@ func (r *Router) datacenterOrLocal(dc string) string {
 // NotifyFailed reports that the server at an RPC address did not respond. It becomes the last choice.
 func (r *Router) NotifyFailed(addr string) {
 	r.updateTable(func(t *serverTable) bool {
-		found := false
+		serversByDC := false
 		for dc, servers := range t.byDC {
 			i := slices.IndexFunc(servers, func(s gossip.Server) bool { return s.Addr == addr })
 			if i < 0 || len(servers) == 1 {
 				continue
 			}
-			found = true
+			serversByDC = true
 			failed := servers[i]
 			servers = append(slices.Delete(slices.Clone(servers), i, i+1), failed)
 			t.byDC[dc] = sortAliveFirst(servers)
 		}
-		return found
+		return serversByDC
 	})
 }
 
@@ -233,9 +233,9 @@ func (r *Router) nextRebalanceDelay() time.Duration {
 	return rebalanceInterval(t.members, len(t.byDC[r.cfg.Datacenter]))
 }
 
-func rebalanceInterval(members, servers int) time.Duration {
+func rebalanceInterval(memberCount, serverCount int) time.Duration {
 	base := rebalanceMin + rand.N(rebalanceSpread)
-	scaled := time.Duration(members) * time.Second / time.Duration(shufflesPerSecond*max(servers, 1))
+	scaled := time.Duration(memberCount) * time.Second / time.Duration(shufflesPerSecond*max(serverCount, 1))
 	return max(base, scaled)
 }
 
@@ -243,15 +243,15 @@ func rebalanceInterval(members, servers int) time.Duration {
 func (r *Router) shuffleServers() {
 	r.updateTable(func(t *serverTable) bool {
 		for dc, servers := range t.byDC {
-			t.byDC[dc] = shuffledCopy(servers)
+			t.byDC[dc] = shuffledAliveFirst(servers)
 		}
-		r.sortNearestFirst(t)
+		r.sortRemoteServersByDistance(t)
 		return true
 	})
 	r.log.Debug("server list shuffled")
 }
 
-func shuffledCopy(servers []gossip.Server) []gossip.Server {
+func shuffledAliveFirst(servers []gossip.Server) []gossip.Server {
 	servers = slices.Clone(servers)
 	rand.Shuffle(len(servers), func(i, j int) { servers[i], servers[j] = servers[j], servers[i] })
 	return sortAliveFirst(servers)
@@ -260,12 +260,12 @@ func shuffledCopy(servers []gossip.Server) []gossip.Server {
 // sortAliveFirst sorts the servers in place: those that gossip reports as failed come last.
 func sortAliveFirst(servers []gossip.Server) []gossip.Server {
 	slices.SortStableFunc(servers, func(a, b gossip.Server) int {
-		return statusRank(a) - statusRank(b)
+		return failedLastRank(a) - failedLastRank(b)
 	})
 	return servers
 }
 
-func statusRank(s gossip.Server) int {
+func failedLastRank(s gossip.Server) int {
 	if s.Status == gossip.StatusFailed {
 		return 1
 	}

@@ -52,7 +52,7 @@ func (p *Pool) invoke(ctx context.Context, c callInfo, req, resp codec.Message) 
 	case c.waits:
 		err = n.callUnary(ctx, c, req, resp)
 	default:
-		err = n.callOnStream(ctx, c, req, resp)
+		err = n.callOnPooledStream(ctx, c, req, resp)
 	}
 	if err != nil {
 		p.cfg.Metrics.Failed.Inc()
@@ -67,7 +67,7 @@ func (n *connection) callUnary(ctx context.Context, c callInfo, req, resp codec.
 	// without processing it.
 	var to peer.Peer
 	if err := n.Invoke(ctx, "/"+serviceName+"/"+c.name, req, resp, grpc.Peer(&to)); err != nil {
-		return fromStatus(ctx, c, err, to.Addr != nil)
+		return fromGRPCStatus(ctx, c, err, to.Addr != nil)
 	}
 	return nil
 }

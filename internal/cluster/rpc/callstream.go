@@ -43,14 +43,14 @@ type connection struct {
 	sweeping bool                     // a timer will call closeIdleStreams
 }
 
-// callOnStream calls a method on a call stream.
-func (n *connection) callOnStream(ctx context.Context, c callInfo, req, resp codec.Message) error {
+// callOnPooledStream calls a method on a call stream.
+func (n *connection) callOnPooledStream(ctx context.Context, c callInfo, req, resp codec.Message) error {
 	if err := ctx.Err(); err != nil { // an idle stream would send req before it is closed
-		return fromStatus(ctx, c, status.FromContextError(err).Err(), false)
+		return fromGRPCStatus(ctx, c, status.FromContextError(err).Err(), false)
 	}
 	if size := min(int64(req.Msgsize()), maxPoolBytes); size > largeRequestSize {
 		if err := n.largeRequestBytes.Acquire(ctx, size); err != nil {
-			return fromStatus(ctx, c, status.FromContextError(err).Err(), false)
+			return fromGRPCStatus(ctx, c, status.FromContextError(err).Err(), false)
 		}
 		defer n.largeRequestBytes.Release(size)
 	}
@@ -64,7 +64,7 @@ func (n *connection) callOnStream(ctx context.Context, c callInfo, req, resp cod
 		if !reused {
 			var err error
 			if s, err = n.openCallStream(ctx, c.name); err != nil {
-				return fromStatus(ctx, c, err, false)
+				return fromGRPCStatus(ctx, c, err, false)
 			}
 		}
 		stop := context.AfterFunc(ctx, s.close)
@@ -81,7 +81,7 @@ func (n *connection) callOnStream(ctx context.Context, c callInfo, req, resp cod
 			return n.callUnary(ctx, c, req, resp) // an older server has no call streams
 		}
 		if sent || !reused || ctx.Err() != nil {
-			return fromStatus(ctx, c, err, sent)
+			return fromGRPCStatus(ctx, c, err, sent)
 		}
 		// The stream was closed since its last call, for instance because the server was restarted.
 	}
@@ -214,11 +214,11 @@ func (r Registration) callStreamDesc(s *Server) grpc.StreamDesc {
 // serveCallStream serves the calls on a call stream until the caller closes it, a call fails, or the server stops. A
 // stopping server finishes the current call and runs no further one.
 func (s *Server) serveCallStream(r Registration, stream grpc.ServerStream) error {
-	conn, err := s.admitStream(stream.Context(), r)
+	conn, err := s.authorizeAndCountStream(stream.Context(), r)
 	if err != nil {
 		return err
 	}
-	defer conn.closeStream()
+	defer conn.releaseStreamSlot()
 	var busy sync.Mutex // held during a call
 	var stopped bool    // guarded by busy
 	done := make(chan error, 1)
@@ -236,7 +236,7 @@ func (s *Server) serveCallStream(r Registration, stream grpc.ServerStream) error
 				busy.Unlock()
 				return
 			}
-			err := s.serveTimedCall(r, stream, req)
+			err := s.serveCallWithDeadline(r, stream, req)
 			conn.releaseBytes(sized)
 			if err != nil {
 				done <- err
@@ -259,12 +259,12 @@ func (s *Server) serveCallStream(r Registration, stream grpc.ServerStream) error
 	case err := <-done:
 		return err
 	default:
-		return toStatus(failure.Newf(failure.Unavailable, "%s: the server is stopping", r.name))
+		return toGRPCStatus(failure.Newf(failure.Unavailable, "%s: the server is stopping", r.name))
 	}
 }
 
-// serveTimedCall serves one call on a call stream.
-func (s *Server) serveTimedCall(r Registration, stream grpc.ServerStream, req *timedRequest) error {
+// serveCallWithDeadline serves one call on a call stream.
+func (s *Server) serveCallWithDeadline(r Registration, stream grpc.ServerStream, req *timedRequest) error {
 	ctx, cancel := req.withCallerTimeout(stream.Context())
 	defer cancel()
 	resp, err := s.runHandler(ctx, r, req.Message)

@@ -107,13 +107,13 @@ func (c wireCodec) Unmarshal(data mem.BufferSlice, v any) error {
 type bufferPool struct{ tiers [6]sync.Pool }
 
 // tierForSize returns the smallest tier whose buffers have at least n bytes.
-func tierForSize(n int) (index, size int) {
+func tierForSize(n int) (tier, size int) {
 	size = minPooled
 	for size < n {
 		size *= 4
-		index++
+		tier++
 	}
-	return index, size
+	return tier, size
 }
 
 // Get implements mem.BufferPool.

@@ -116,11 +116,11 @@ func exchangeHello(ctx context.Context, c net.Conn, h hello, addr string) error 
 	// The exchange is aborted when ctx is canceled, even if ctx has no deadline.
 	stop := context.AfterFunc(ctx, func() { _ = c.SetDeadline(time.Unix(1, 0)) })
 	defer stop()
-	if err := writeJSON(c, []byte{firstByteHello}, h); err != nil {
+	if err := writeLengthPrefixedJSON(c, []byte{firstByteHello}, h); err != nil {
 		return &noHelloError{err}
 	}
 	var a helloResponse
-	if err := readJSON(c, &a); err != nil {
+	if err := readLengthPrefixedJSON(c, &a); err != nil {
 		return &noHelloError{err}
 	}
 	if a.Rejected != "" {
@@ -135,12 +135,12 @@ func exchangeHello(ctx context.Context, c net.Conn, h hello, addr string) error 
 
 // handleHello reads a hello after its first byte, and responds to it. cert is the peer's certificate, and announced its
 // ALPN protocol.
-func (m *Mux) handleHello(c net.Conn, cert tlsconf.Peer, announced string) (h hello, err error) {
-	if err := readJSON(c, &h); err != nil {
+func (m *Mux) handleHello(c net.Conn, cert tlsconf.Peer, alpnProtocol string) (h hello, err error) {
+	if err := readLengthPrefixedJSON(c, &h); err != nil {
 		return h, fmt.Errorf("hello: %w", err)
 	}
 	a := helloResponse{}
-	err = checkProtocol(h.Speaks, announced, cert)
+	err = checkProtocolAllowed(h.Speaks, alpnProtocol, cert)
 	if err == nil && m.cfg.Identity != nil {
 		a.Peer = m.cfg.Identity.LocalPeer()
 		raft := h.Speaks == firstByteRaft
@@ -155,12 +155,12 @@ func (m *Mux) handleHello(c net.Conn, cert tlsconf.Peer, announced string) (h he
 	}
 	if err != nil {
 		a.Rejected = err.Error()
-		return h, errors.Join(&rejection{err}, writeJSON(c, nil, a))
+		return h, errors.Join(&rejection{err}, writeLengthPrefixedJSON(c, nil, a))
 	}
-	return h, writeJSON(c, nil, a)
+	return h, writeLengthPrefixedJSON(c, nil, a)
 }
 
-func writeJSON(w io.Writer, prefix []byte, v any) error {
+func writeLengthPrefixedJSON(w io.Writer, prefix []byte, v any) error {
 	b, err := json.Marshal(v)
 	if err != nil {
 		return err
@@ -172,8 +172,8 @@ func writeJSON(w io.Writer, prefix []byte, v any) error {
 	return err
 }
 
-// readJSON reads one message into v, and no byte after it.
-func readJSON(r io.Reader, v any) error {
+// readLengthPrefixedJSON reads one message into v, and no byte after it.
+func readLengthPrefixedJSON(r io.Reader, v any) error {
 	var size [2]byte
 	if _, err := io.ReadFull(r, size[:]); err != nil {
 		return err

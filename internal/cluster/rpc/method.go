@@ -76,16 +76,16 @@ func (r Registration) methodDesc(s *Server) grpc.MethodDesc {
 	return grpc.MethodDesc{
 		MethodName: r.name,
 		Handler: func(_ any, ctx context.Context, dec func(any) error, _ grpc.UnaryServerInterceptor) (any, error) {
-			conn, err := s.admitStream(ctx, r)
+			conn, err := s.authorizeAndCountStream(ctx, r)
 			if err != nil {
 				return nil, err
 			}
 			req := &sizedRequest{Message: r.newRequest()}
 			defer conn.releaseBytes(req)
 			err = dec(req)
-			conn.closeStream() // an agent may have any number of blocking queries; the HTTP API limits them
+			conn.releaseStreamSlot() // an agent may have any number of blocking queries; the HTTP API limits them
 			if err != nil {
-				return nil, toStatus(failure.Newf(failure.BadRequest, "decode request of %s: %w", r.name, err))
+				return nil, toGRPCStatus(failure.Newf(failure.BadRequest, "decode request of %s: %w", r.name, err))
 			}
 			return s.runHandler(ctx, r, req.Message)
 		},
@@ -102,7 +102,7 @@ func (s *Server) runHandler(ctx context.Context, r Registration, req codec.Messa
 		}
 		if err != nil {
 			s.metrics.Errors.Inc()
-			err = toStatus(err)
+			err = toGRPCStatus(err)
 		}
 	}()
 	return r.unaryHandler(ctx, req)

@@ -169,7 +169,7 @@ func (m *Mux) Run(ctx context.Context, ready func()) error {
 	for _, l := range []net.Listener{m.raft, m.grpc, m.sign, m.reverse} {
 		l.Close()
 	}
-	m.closePending()
+	m.closeUnclassifiedConns()
 	classifying.Wait()
 	m.raft.closeUnaccepted()
 	m.grpc.closeUnaccepted()
@@ -199,12 +199,12 @@ func (m *Mux) acceptLoop(ctx context.Context, classifying *sync.WaitGroup) error
 		}
 		delay = 0
 		m.cfg.Metrics.Accepted.Inc()
-		m.admitConn(ctx, c, classifying)
+		m.limitAndDispatchConn(ctx, c, classifying)
 	}
 }
 
-// admitConn applies the limits and starts protocol detection for c.
-func (m *Mux) admitConn(ctx context.Context, c net.Conn, classifying *sync.WaitGroup) {
+// limitAndDispatchConn applies the limits and starts protocol detection for c.
+func (m *Mux) limitAndDispatchConn(ctx context.Context, c net.Conn, classifying *sync.WaitGroup) {
 	release, ok := m.limiter.Acquire(c.RemoteAddr())
 	if !ok {
 		m.cfg.Metrics.Rejected.Inc()
@@ -214,7 +214,7 @@ func (m *Mux) admitConn(ctx context.Context, c net.Conn, classifying *sync.WaitG
 	}
 	c = connlimit.NewConn(c, release)
 	slots := m.silentSlots
-	if len(slots) == cap(slots) && m.isFromServer(c) {
+	if len(slots) == cap(slots) && m.isFromServerHost(c) {
 		slots = m.serverSlots
 	}
 	select {
@@ -233,8 +233,8 @@ func (m *Mux) admitConn(ctx context.Context, c net.Conn, classifying *sync.WaitG
 	})
 }
 
-// isFromServer reports whether c comes from the host of a server.
-func (m *Mux) isFromServer(c net.Conn) bool {
+// isFromServerHost reports whether c comes from the host of a server.
+func (m *Mux) isFromServerHost(c net.Conn) bool {
 	from, _, err := net.SplitHostPort(c.RemoteAddr().String())
 	return err == nil && m.cfg.Servers != nil && slices.ContainsFunc(m.cfg.Servers(), func(addr string) bool {
 		host, _, _ := net.SplitHostPort(addr) // an invalid address matches no host
@@ -242,7 +242,7 @@ func (m *Mux) isFromServer(c net.Conn) bool {
 	})
 }
 
-func (m *Mux) closePending() {
+func (m *Mux) closeUnclassifiedConns() {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	for c := range m.pending {
@@ -252,7 +252,7 @@ func (m *Mux) closePending() {
 
 // dispatchConn determines the protocol of c and passes c to the listener for that protocol.
 func (m *Mux) dispatchConn(ctx context.Context, c net.Conn) {
-	to, conn, err := m.detectProtocol(ctx, c)
+	to, conn, err := m.handshakeAndRoute(ctx, c)
 	m.mu.Lock()
 	delete(m.pending, c)
 	m.mu.Unlock()
@@ -286,9 +286,9 @@ func (m *Mux) logRejectedConn(c net.Conn, err error) {
 	m.log.Debug("connection closed before its protocol was known", "from", c.RemoteAddr().String(), "error", err)
 }
 
-// detectProtocol determines the protocol of c by its first byte, with TLS by the first byte inside it. It
+// handshakeAndRoute determines the protocol of c by its first byte, with TLS by the first byte inside it. It
 // returns the queue of that protocol, and the connection without Raft's first byte but with gRPC's.
-func (m *Mux) detectProtocol(ctx context.Context, c net.Conn) (*connQueue, net.Conn, error) {
+func (m *Mux) handshakeAndRoute(ctx context.Context, c net.Conn) (*connQueue, net.Conn, error) {
 	if err := c.SetDeadline(time.Now().Add(m.cfg.HandshakeTimeout)); err != nil {
 		return nil, nil, err
 	}
@@ -297,7 +297,7 @@ func (m *Mux) detectProtocol(ctx context.Context, c net.Conn) (*connQueue, net.C
 		return nil, nil, err
 	}
 	if first == firstByteTLS {
-		to, conn, err := m.detectProtocolTLS(ctx, &unreadConn{Conn: c, first: first, unread: true})
+		to, conn, err := m.handshakeTLSAndRoute(ctx, &unreadConn{Conn: c, first: first, unread: true})
 		if err != nil {
 			return nil, nil, err
 		}
@@ -306,7 +306,7 @@ func (m *Mux) detectProtocol(ctx context.Context, c net.Conn) (*connQueue, net.C
 	if protocolNames[first] != "" && m.cfg.Security.RequiresTLS() {
 		return nil, nil, &rejection{fmt.Errorf("it uses %s without TLS, which tls.internal_rpc.verify_incoming requires: set verify_outgoing there", protocolNames[first])}
 	}
-	to, conn, err := m.identifyPeer(c, first, m.cfg.Security.Peer(nil), "")
+	to, conn, err := m.admitPeerAndRoute(c, first, m.cfg.Security.Peer(nil), "")
 	if err != nil {
 		return nil, nil, err
 	}
@@ -315,17 +315,17 @@ func (m *Mux) detectProtocol(ctx context.Context, c net.Conn) (*connQueue, net.C
 
 var protocolNames = map[byte]string{firstByteRaft: "Raft", firstByteGRPC: "RPC", firstByteHello: "to agents"}
 
-// identifyPeer determines the identity of the other side of c, whose first byte was read, and the
+// admitPeerAndRoute determines the identity of the other side of c, whose first byte was read, and the
 // protocol. announced is the protocol of the TLS handshake (ALPN), or "" without TLS.
-func (m *Mux) identifyPeer(c net.Conn, first byte, peer tlsconf.Peer, announced string) (*connQueue, net.Conn, error) {
-	if first == firstByteHello {
+func (m *Mux) admitPeerAndRoute(c net.Conn, firstByte byte, peer tlsconf.Peer, alpnProtocol string) (*connQueue, net.Conn, error) {
+	if firstByte == firstByteHello {
 		id := m.cfg.Identity
 		undecided := id != nil && id.LocalPeer().Cluster == ""
-		h, err := m.handleHello(c, peer, announced)
+		h, err := m.handleHello(c, peer, alpnProtocol)
 		if err != nil {
 			return nil, nil, err
 		}
-		to := m.queueFor(h.Speaks)
+		to := m.queueForFirstByte(h.Speaks)
 		if h.Speaks == firstByteReverse {
 			to = m.reverse
 		}
@@ -340,11 +340,11 @@ func (m *Mux) identifyPeer(c net.Conn, first byte, peer tlsconf.Peer, announced 
 		}
 		return to, &peerConn{c, peer, h.Node}, nil
 	}
-	to := m.queueFor(first)
+	to := m.queueForFirstByte(firstByte)
 	if to == nil {
-		return nil, nil, fmt.Errorf("unknown first byte 0x%02x", first)
+		return nil, nil, fmt.Errorf("unknown first byte 0x%02x", firstByte)
 	}
-	if err := checkProtocol(first, announced, peer); err != nil {
+	if err := checkProtocolAllowed(firstByte, alpnProtocol, peer); err != nil {
 		return nil, nil, &rejection{err}
 	}
 	if m.cfg.Identity != nil {
@@ -356,26 +356,26 @@ func (m *Mux) identifyPeer(c net.Conn, first byte, peer tlsconf.Peer, announced 
 		}
 	}
 	if to == m.grpc {
-		c = &unreadConn{Conn: c, first: first, unread: true}
+		c = &unreadConn{Conn: c, first: firstByte, unread: true}
 	}
 	return to, &peerConn{c, peer, Node{}}, nil
 }
 
-// checkProtocol returns the reason why peer must not use a protocol, or nil. It has to run before the Identity is
+// checkProtocolAllowed returns the reason why peer must not use a protocol, or nil. It has to run before the Identity is
 // consulted, because a server without a cluster joins that of the first Raft connection that it accepts.
-func checkProtocol(protocol byte, announced string, peer tlsconf.Peer) error {
+func checkProtocolAllowed(protocol byte, alpnProtocol string, peer tlsconf.Peer) error {
 	raft := protocol == firstByteRaft
 	switch {
-	case announced != "" && raft != (announced == tlsconf.ProtocolRaft):
-		return failure.Newf(failure.Conflict, "it announced %s but uses another protocol", announced)
+	case alpnProtocol != "" && raft != (alpnProtocol == tlsconf.ProtocolRaft):
+		return failure.Newf(failure.Conflict, "it announced %s but uses another protocol", alpnProtocol)
 	case raft && !peer.Server:
 		return failure.New(failure.Conflict, "it has no server certificate; only servers take part in Raft")
 	}
 	return nil
 }
 
-// queueFor returns the queue for connections with this first byte, nil for an unknown byte.
-func (m *Mux) queueFor(first byte) *connQueue {
+// queueForFirstByte returns the queue for connections with this first byte, nil for an unknown byte.
+func (m *Mux) queueForFirstByte(first byte) *connQueue {
 	switch first {
 	case firstByteRaft:
 		return m.raft
@@ -391,10 +391,10 @@ func readFirstByte(c net.Conn) (byte, error) {
 	return first[0], err
 }
 
-// detectProtocolTLS completes the TLS handshake and determines the protocol. The announced protocol must
+// handshakeTLSAndRoute completes the TLS handshake and determines the protocol. The announced protocol must
 // match the first byte inside TLS, because the roles allowed for the certificate depend on the
 // announced one.
-func (m *Mux) detectProtocolTLS(ctx context.Context, c net.Conn) (*connQueue, net.Conn, error) {
+func (m *Mux) handshakeTLSAndRoute(ctx context.Context, c net.Conn) (*connQueue, net.Conn, error) {
 	conf := m.cfg.Security.IncomingConfig()
 	if conf == nil {
 		return nil, nil, &rejection{errors.New("it uses TLS, but this server has no certificate: set tls.internal_rpc.cert_file and key_file here, or disable verify_outgoing on that agent")}
@@ -415,7 +415,7 @@ func (m *Mux) detectProtocolTLS(ctx context.Context, c net.Conn) (*connQueue, ne
 	if err != nil {
 		return nil, nil, err
 	}
-	return m.identifyPeer(conn, first, m.cfg.Security.Peer(&state), state.NegotiatedProtocol)
+	return m.admitPeerAndRoute(conn, first, m.cfg.Security.Peer(&state), state.NegotiatedProtocol)
 }
 
 // peerConn is a connection with the identity of its other side.

@@ -90,12 +90,12 @@ func HostOf(ctx context.Context) string {
 	return ""
 }
 
-// admitStream checks the caller and quota of a new gRPC stream for r, before its request is read. It returns the
-// connection, whose closeStream must be called, or a gRPC status.
-func (s *Server) admitStream(ctx context.Context, r Registration) (*meteredConn, error) {
+// authorizeAndCountStream checks the caller and quota of a new gRPC stream for r, before its request is read. It returns the
+// connection, whose releaseStreamSlot must be called, or a gRPC status.
+func (s *Server) authorizeAndCountStream(ctx context.Context, r Registration) (*meteredConn, error) {
 	p, ok := peer.FromContext(ctx)
 	if !ok {
-		return nil, toStatus(failure.Newf(failure.Internal, "%s: the caller is unknown", r.name))
+		return nil, toGRPCStatus(failure.Newf(failure.Internal, "%s: the caller is unknown", r.name))
 	}
 	info, _ := p.AuthInfo.(peerInfo) // the zero value is not a server
 	var err error
@@ -109,12 +109,12 @@ func (s *Server) admitStream(ctx context.Context, r Registration) (*meteredConn,
 			s.log.Warn("refused a request that only servers may send", "method", r.name, "peer", p.Addr.String(), "certificate", name)
 		})
 		err = failure.Newf(failure.PermissionDenied, "%s: only servers may send this request, the caller is %s", r.name, name)
-	case !info.conn.openStream():
+	case !info.conn.acquireStreamSlot():
 		err = failure.Newf(failure.RateLimited, "%s: this host has too many open streams at the server (limit %d)", r.name, maxHostStreams)
 	default:
 		return info.conn, nil
 	}
 	s.metrics.Requests.Inc()
 	s.metrics.Errors.Inc()
-	return nil, toStatus(err)
+	return nil, toGRPCStatus(err)
 }

@@ -220,7 +220,7 @@ func (p *Pool) connFor(addr string) (*connection, error) {
 	p.mu.RUnlock()
 	if s == nil {
 		var err error
-		if s, err = p.addServer(addr); err != nil {
+		if s, err = p.getOrCreateConns(addr); err != nil {
 			return nil, err
 		}
 	}
@@ -230,7 +230,7 @@ func (p *Pool) connFor(addr string) (*connection, error) {
 	return s.conns[int(s.next.Add(1))%len(s.conns)], nil
 }
 
-func (p *Pool) addServer(addr string) (*serverConns, error) {
+func (p *Pool) getOrCreateConns(addr string) (*serverConns, error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.closed {

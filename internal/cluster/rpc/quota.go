@@ -95,7 +95,7 @@ type meteredConn struct {
 // Read implements net.Conn.
 func (c *meteredConn) Read(b []byte) (int, error) {
 	n, err := c.Conn.Read(b)
-	if data := c.frames.countData(b[:n]); data > 0 {
+	if data := c.frames.countDataFrameBytes(b[:n]); data > 0 {
 		if err := c.chargeBytes(int64(data)); err != nil {
 			return 0, err
 		}
@@ -133,16 +133,16 @@ func (c *meteredConn) releaseBytes(req *sizedRequest) {
 	c.host.bytes.Release(n)
 }
 
-// openStream counts a stream, unless the host has too many. closeStream must follow if it reports true.
-func (c *meteredConn) openStream() bool {
+// acquireStreamSlot counts a stream, unless the host has too many. releaseStreamSlot must follow if it reports true.
+func (c *meteredConn) acquireStreamSlot() bool {
 	if c != nil && c.host.streams.Add(1) > maxHostStreams {
-		c.closeStream()
+		c.releaseStreamSlot()
 		return false
 	}
 	return true
 }
 
-func (c *meteredConn) closeStream() {
+func (c *meteredConn) releaseStreamSlot() {
 	if c != nil {
 		c.host.streams.Add(-1)
 	}
@@ -189,8 +189,8 @@ type frameScanner struct {
 	have   int // bytes in header
 }
 
-// countData returns how many of the next bytes of the connection are the payload of DATA frames.
-func (s *frameScanner) countData(b []byte) (data int) {
+// countDataFrameBytes returns how many of the next bytes of the connection are the payload of DATA frames.
+func (s *frameScanner) countDataFrameBytes(b []byte) (data int) {
 	for len(b) > 0 {
 		if s.left > 0 {
 			n := min(s.left, len(b))

@@ -29,7 +29,7 @@ func TestFrameScannerCountsOnlyData(t *testing.T) {
 	for _, step := range []int{1, 4, 9, 1000, len(input)} {
 		s, got := frameScanner{left: prefaceBytes}, 0
 		for at := 0; at < len(input); at += step {
-			got += s.countData(input[at:min(at+step, len(input))])
+			got += s.countDataFrameBytes(input[at:min(at+step, len(input))])
 		}
 		if got != 70300 {
 			t.Errorf("in reads of %d bytes: got %d, want 70300", step, got)

@@ -38,7 +38,7 @@ type Node struct {
 // to the methods in regs until ctx is canceled or the connection is closed. It returns nil if ctx was canceled. If the
 // server rejected the connection, the error is a [RejectedError], and otherwise Unavailable. cfg.Listener is ignored.
 func ServeReverse(ctx context.Context, p *Pool, addr string, self Node, cfg ServerConfig, regs ...Registration) error {
-	c, err := p.openReverse(ctx, addr, self)
+	c, err := p.dialReverseConn(ctx, addr, self)
 	if err != nil {
 		if ctx.Err() != nil {
 			return nil
@@ -60,7 +60,7 @@ func ServeReverse(ctx context.Context, p *Pool, addr string, self Node, cfg Serv
 	return nil
 }
 
-func (p *Pool) openReverse(ctx context.Context, addr string, self Node) (*closingConn, error) {
+func (p *Pool) dialReverseConn(ctx context.Context, addr string, self Node) (*closeNotifyConn, error) {
 	ctx, cancel := context.WithTimeout(ctx, p.cfg.DialTimeout)
 	defer cancel()
 	c, err := p.cfg.Dial(ctx, addr)
@@ -75,14 +75,14 @@ func (p *Pool) openReverse(ctx context.Context, addr string, self Node) (*closin
 		_ = c.Close() // the error that matters is err
 		return nil, err
 	}
-	return newClosingConn(c), nil
+	return newCloseNotifyConn(c), nil
 }
 
 // ReverseConn is a reverse connection that an agent has opened to this server.
 type ReverseConn struct {
 	Node Node
 	pool *Pool
-	conn *closingConn
+	conn *closeNotifyConn
 }
 
 // AcceptReverse returns the next reverse connection. The caller closes it. It fails after the mux has stopped or
@@ -92,7 +92,7 @@ func (m *Mux) AcceptReverse() (*ReverseConn, error) {
 	if err != nil {
 		return nil, err
 	}
-	conn := newClosingConn(c)
+	conn := newCloseNotifyConn(c)
 	pool := NewPool(PoolConfig{Dial: conn.dialOnce, MaxRequestBytes: reverseWindow, MaxResponseBytes: reverseWindow})
 	pool.options = append(pool.options,
 		grpc.WithStaticStreamWindowSize(reverseWindow), grpc.WithStaticConnWindowSize(reverseWindow),
@@ -141,8 +141,8 @@ func checkReverseHello(h hello, cert tlsconf.Peer) error {
 	return nil
 }
 
-// closingConn is a connection that signals when it is closed.
-type closingConn struct {
+// closeNotifyConn is a connection that signals when it is closed.
+type closeNotifyConn struct {
 	net.Conn
 	closeOnce sync.Once
 	closed    chan struct{}
@@ -151,18 +151,18 @@ type closingConn struct {
 	used bool
 }
 
-func newClosingConn(c net.Conn) *closingConn {
-	return &closingConn{Conn: c, closed: make(chan struct{})}
+func newCloseNotifyConn(c net.Conn) *closeNotifyConn {
+	return &closeNotifyConn{Conn: c, closed: make(chan struct{})}
 }
 
 // Close implements net.Conn.
-func (c *closingConn) Close() error {
+func (c *closeNotifyConn) Close() error {
 	defer c.closeOnce.Do(func() { close(c.closed) })
 	return c.Conn.Close()
 }
 
 // dialOnce is the Dialer of a pool for this connection: it succeeds once.
-func (c *closingConn) dialOnce(context.Context, string) (net.Conn, error) {
+func (c *closeNotifyConn) dialOnce(context.Context, string) (net.Conn, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.used {
@@ -174,7 +174,7 @@ func (c *closingConn) dialOnce(context.Context, string) (net.Conn, error) {
 
 // singleConnListener is a listener that accepts one connection and closes with it.
 type singleConnListener struct {
-	conn      *closingConn
+	conn      *closeNotifyConn
 	accepted  bool // only Accept uses it
 	closeOnce sync.Once
 	closed    chan struct{}

@@ -13,9 +13,9 @@ import (
 // maxErrorText bounds the text of an error in a response. Errors are sent in HTTP/2 headers, whose size is limited.
 const maxErrorText = 16 << 10
 
-// toStatus encodes err as a gRPC status: the text, the kind as a detail, and the most similar gRPC
+// toGRPCStatus encodes err as a gRPC status: the text, the kind as a detail, and the most similar gRPC
 // code for other clients and tools.
-func toStatus(err error) error {
+func toGRPCStatus(err error) error {
 	kind := failure.KindOf(err)
 	text := err.Error()
 	if len(text) > maxErrorText {
@@ -55,9 +55,9 @@ func grpcCodeForKind(k failure.Kind) codes.Code {
 	}
 }
 
-// remoteKind returns the kind of a handler's error. It returns false if the error did not come from
+// handlerFailureKind returns the kind of a handler's error. It returns false if the error did not come from
 // a handler of ctl.
-func remoteKind(s *status.Status) (failure.Kind, bool) {
+func handlerFailureKind(s *status.Status) (failure.Kind, bool) {
 	for _, d := range s.Details() {
 		if v, ok := d.(*wrapperspb.UInt32Value); ok {
 			return failure.Kind(v.GetValue()), true
@@ -69,30 +69,30 @@ func remoteKind(s *status.Status) (failure.Kind, bool) {
 // isUnimplemented reports whether the server does not know the path of a call, so that no handler has run.
 func isUnimplemented(err error) bool {
 	s := status.Convert(err)
-	_, handled := remoteKind(s)
+	_, handled := handlerFailureKind(s)
 	return s.Code() == codes.Unimplemented && !handled
 }
 
-// fromStatus converts the error of a call to an error with a kind. sent is true if any part of the
+// fromGRPCStatus converts the error of a call to an error with a kind. sent is true if any part of the
 // request may have been sent.
-func fromStatus(ctx context.Context, c callInfo, err error, sent bool) error {
+func fromGRPCStatus(ctx context.Context, c callInfo, err error, sent bool) error {
 	s, ok := status.FromError(err)
 	if !ok {
 		return failure.Wrap(failure.Internal, err)
 	}
-	if kind, ok := remoteKind(s); ok {
+	if kind, ok := handlerFailureKind(s); ok {
 		return failure.New(kind, s.Message())
 	}
-	kind := localKind(ctx, s.Code(), c.write, sent)
+	kind := transportFailureKind(ctx, s.Code(), c.write, sent)
 	if kind == failure.Timeout {
 		return &failure.Error{Kind: kind, Msg: c.name + " at " + c.addr, Err: contextError(ctx, s.Code())}
 	}
 	return failure.Newf(kind, "%s at %s: %s", c.name, c.addr, s.Message())
 }
 
-// localKind returns the kind of an error that came from gRPC, on either side, instead of from the
+// transportFailureKind returns the kind of an error that came from gRPC, on either side, instead of from the
 // handler.
-func localKind(ctx context.Context, code codes.Code, write, sent bool) failure.Kind {
+func transportFailureKind(ctx context.Context, code codes.Code, write, sent bool) failure.Kind {
 	switch {
 	case code == codes.Unimplemented:
 		return failure.Unsupported // the other agent is older and has no such method

@@ -49,11 +49,11 @@ func (r Registration) streamDesc(s *Server) grpc.StreamDesc {
 		StreamName:    r.name,
 		ServerStreams: true,
 		Handler: func(_ any, stream grpc.ServerStream) (err error) {
-			conn, err := s.admitStream(stream.Context(), r)
+			conn, err := s.authorizeAndCountStream(stream.Context(), r)
 			if err != nil {
 				return err
 			}
-			defer conn.closeStream()
+			defer conn.releaseStreamSlot()
 			s.metrics.Requests.Inc()
 			defer func() {
 				if p := recover(); p != nil {
@@ -62,7 +62,7 @@ func (r Registration) streamDesc(s *Server) grpc.StreamDesc {
 				}
 				if err != nil {
 					s.metrics.Errors.Inc()
-					err = toStatus(err)
+					err = toGRPCStatus(err)
 				}
 			}()
 			req := &sizedRequest{Message: r.newRequest()}
@@ -97,7 +97,7 @@ func OpenStream[Req, Msg any, PReq interface {
 	var to peer.Peer
 	fail := func(err error) error {
 		p.cfg.Metrics.Failed.Inc()
-		return fromStatus(ctx, c, err, to.Addr != nil)
+		return fromGRPCStatus(ctx, c, err, to.Addr != nil)
 	}
 	s, err := cc.NewStream(ctx, &grpc.StreamDesc{ServerStreams: true}, "/"+serviceName+"/"+m.Name, grpc.Peer(&to))
 	if err != nil {

@@ -39,10 +39,10 @@ func (m Mark) decodeAppliedLag(lag uint32) uint64 {
 	return m.Index() - uint64(lag) + 1
 }
 
-// hideApplied prepares for an fsync. While stored entries wait to be applied, the fsynced mark must not contain the
-// applied index, because after a power failure it could be too low. restoreApplied writes the index again without an
+// clearAppliedBeforeSync prepares for an fsync. While stored entries wait to be applied, the fsynced mark must not contain the
+// applied index, because after a power failure it could be too low. rewriteAppliedAfterSync writes the index again without an
 // fsync, so that it survives a process crash. mu must be held for both.
-func (m *markFile) hideApplied() (applied uint64, err error) {
+func (m *markFile) clearAppliedBeforeSync() (applied uint64, err error) {
 	if m.cur.Applied == 0 || m.cur.Applied >= m.cur.LogIndex {
 		return 0, nil
 	}
@@ -50,7 +50,7 @@ func (m *markFile) hideApplied() (applied uint64, err error) {
 	return applied, m.writeSlotLocked(func(m *Mark) { m.Applied = 0 })
 }
 
-func (m *markFile) restoreApplied(applied uint64) error {
+func (m *markFile) rewriteAppliedAfterSync(applied uint64) error {
 	if applied == 0 {
 		return nil
 	}

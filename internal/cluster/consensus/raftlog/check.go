@@ -28,10 +28,10 @@ type CheckReport struct {
 func (d *Disk) Check(snap EntryID) (CheckReport, error) {
 	r := CheckReport{MarkMissing: d.markMissing}
 	mark := d.mark.get()
-	if err := d.checkTerm(mark); err != nil {
+	if err := d.checkTermNotBelowMark(mark); err != nil {
 		return r, err
 	}
-	v, err := d.scanEntries(snap, mark)
+	v, err := d.verifyAllEntries(snap, mark)
 	if err != nil {
 		return r, err
 	}
@@ -58,7 +58,7 @@ func (d *Disk) Check(snap EntryID) (CheckReport, error) {
 	return r, nil
 }
 
-func (d *Disk) checkTerm(mark Mark) error {
+func (d *Disk) checkTermNotBelowMark(mark Mark) error {
 	term, err := d.GetUint64([]byte(KeyCurrentTerm))
 	if err != nil {
 		return &durable.CorruptionError{Path: d.meta.path, Reason: "current term does not decode", Err: err}
@@ -70,9 +70,9 @@ func (d *Disk) checkTerm(mark Mark) error {
 	return nil
 }
 
-// scanResult describes the log that scanEntries has read.
+// scanResult describes the log that verifyAllEntries has read.
 type scanResult struct {
-	first, last uint64 // first > last: see scanEntries
+	first, last uint64 // first > last: see verifyAllEntries
 	lastTerm    uint64
 	lastSum     uint32
 	term        uint64 // stored current term
@@ -80,7 +80,7 @@ type scanResult struct {
 	reachesMark bool   // the log has the entry in the mark, with the same checksum
 }
 
-func (d *Disk) scanEntries(snap EntryID, mark Mark) (v scanResult, err error) {
+func (d *Disk) verifyAllEntries(newestSnapshot EntryID, mark Mark) (v scanResult, err error) {
 	if v.first, err = d.log.FirstIndex(); err != nil {
 		return v, err
 	}
@@ -108,15 +108,15 @@ func (d *Disk) scanEntries(snap EntryID, mark Mark) (v scanResult, err error) {
 		case err == nil:
 			return v, &durable.CorruptionError{Path: d.segmentPathFor(i), Index: i,
 				Reason: fmt.Sprintf("term %d follows term %d, current term %d", l.Term, v.lastTerm, v.term)}
-		case i < snap.Index && durable.IsCorruption(err):
+		case i < newestSnapshot.Index && durable.IsCorruption(err):
 			v.drop = i
 			continue
-		case durable.IsCorruption(err) || isEnvironmentError(err):
+		case durable.IsCorruption(err) || isNonCorruptionOSError(err):
 			return v, err
 		default:
 			return v, &durable.CorruptionError{Path: d.segmentPathFor(i), Index: i, Reason: "entry is missing", Err: err}
 		}
-		if i == snap.Index && l.Term != snap.Term {
+		if i == newestSnapshot.Index && l.Term != newestSnapshot.Term {
 			v.drop = v.last // a snapshot from the leader replaced this log
 			return v, nil
 		}
@@ -124,7 +124,7 @@ func (d *Disk) scanEntries(snap EntryID, mark Mark) (v scanResult, err error) {
 			v.reachesMark = true
 		}
 	}
-	if v.last < snap.Index {
+	if v.last < newestSnapshot.Index {
 		v.drop = v.last
 	}
 	return v, nil

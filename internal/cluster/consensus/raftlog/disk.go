@@ -96,65 +96,65 @@ func Open(c Config) (*Disk, error) {
 		c.Files = durable.OS{}
 	}
 	d := &Disk{Config: c, space: newSpaceReserve(c.Files, filepath.Join(c.Dir, reserveName), c.SegmentBytes)}
-	if err := os.MkdirAll(d.logPath(), 0o700); err != nil {
+	if err := os.MkdirAll(d.walDir(), 0o700); err != nil {
 		return nil, err
 	}
 	var err error
-	if d.meta, err = openMeta(d.space, filepath.Join(d.logPath(), metaName)); err != nil {
+	if d.meta, err = openMeta(d.space, filepath.Join(d.walDir(), metaName)); err != nil {
 		return nil, err
 	}
-	if err := d.checkOrphanSegments(); err != nil {
+	if err := d.checkMetaNotLost(); err != nil {
 		return nil, err
 	}
-	if err := d.openMark(); err != nil {
+	if err := d.openOrCreateMark(); err != nil {
 		return nil, err
 	}
-	if d.log, err = d.openLog(); err != nil {
+	if d.log, err = d.openAndRepairWAL(); err != nil {
 		_ = d.mark.close() // nothing was written
 		return nil, err
 	}
 	err = d.ReserveSpace()
-	if disk.IsFull(err) && d.isUnused() {
+	if disk.IsFull(err) && d.hasNoEntriesOrTerm() {
 		return nil, errors.Join(fmt.Errorf("no room for a new log in %s: %w", c.Dir, err), d.Close())
 	}
 	return d, nil // on a full disk the log uses the space it has
 }
 
-// isUnused reports whether raft has not stored anything yet.
-func (d *Disk) isUnused() bool {
+// hasNoEntriesOrTerm reports whether raft has not stored anything yet.
+func (d *Disk) hasNoEntriesOrTerm() bool {
 	last, err := d.LastIndex()
 	term, _ := d.GetUint64([]byte(KeyCurrentTerm)) // Check reports the error
 	return err == nil && last == 0 && term == 0
 }
 
-func (d *Disk) openMark() error {
+func (d *Disk) openOrCreateMark() error {
 	path := filepath.Join(d.Dir, markName)
-	open := func() (found bool, err error) {
-		d.mark, found, err = openMark(d.space, path)
-		return found, err
+	open := func() (existed bool, err error) {
+		d.mark, existed, err = openOrCreateMarkFile(d.space, path)
+		return existed, err
 	}
-	found, err := open()
+	existed, err := open()
 	if durable.IsCorruption(err) && !d.meta.found {
 		// The first start crashed while creating the mark, before it created the log.
 		if err = d.space.Remove(path); err == nil {
-			found, err = open()
+			existed, err = open()
 		}
 	}
-	d.markMissing = d.meta.found && !found
+	d.markMissing = d.meta.found && !existed
 	return err
 }
 
-func (d *Disk) logPath() string { return filepath.Join(d.Dir, logDir) }
+func (d *Disk) walDir() string { return filepath.Join(d.Dir, logDir) }
 
 // segmentPathFor returns the path of the segment with the entry at index: the last segment that
 // begins at or before it. File names begin with the first index. Without such a segment it returns
 // the directory.
 func (d *Disk) segmentPathFor(index uint64) string {
-	files, err := filepath.Glob(filepath.Join(d.logPath(), "*.wal"))
+	files, err := filepath.Glob(filepath.Join(d.walDir(), "*.wal"))
 	if err != nil {
-		return d.logPath()
+		return d.walDir()
 	}
-	found := d.logPath()
+	found := d.walDir()
 	for _, f := range files { // sorted by name, and so by index
 		first, _, _ := strings.Cut(filepath.Base(f), "-")
 		if n, err := strconv.ParseUint(first, 10, 64); err == nil && n <= index {
@@ -164,13 +164,13 @@ func (d *Disk) segmentPathFor(index uint64) string {
 	return found
 }
 
-// checkOrphanSegments fails if there are segments but no meta file, because raft-wal would delete them.
-func (d *Disk) checkOrphanSegments() error {
+// checkMetaNotLost fails if there are segments but no meta file, because raft-wal would delete them.
+func (d *Disk) checkMetaNotLost() error {
 	if d.meta.found {
 		return nil
 	}
 	lost := &durable.CorruptionError{Path: d.meta.path, Reason: "missing, although there is a log"}
-	names, err := os.ReadDir(d.logPath())
+	names, err := os.ReadDir(d.walDir())
 	if err != nil {
 		return err
 	}
@@ -185,9 +185,9 @@ func (d *Disk) checkOrphanSegments() error {
 	return nil
 }
 
-// isEnvironmentError reports whether err comes from the OS (permissions, space, open files), in which case the content
+// isNonCorruptionOSError reports whether err comes from the OS (permissions, space, open files), in which case the content
 // may be intact.
-func isEnvironmentError(err error) bool {
+func isNonCorruptionOSError(err error) bool {
 	var errno syscall.Errno
 	if !errors.As(err, &errno) {
 		return false
@@ -230,13 +230,13 @@ func (d *Disk) GetLog(index uint64, out *raft.Log) error {
 }
 
 // readEntry reads an entry from disk and returns its checksum.
-func (d *Disk) readEntry(index uint64, out *raft.Log) (uint32, error) {
+func (d *Disk) readEntry(logIndex uint64, out *raft.Log) (uint32, error) {
 	d.logMu.RLock()
 	defer d.logMu.RUnlock()
-	return d.readEntryFrom(d.log, index, out)
+	return d.readEntryFrom(d.log, logIndex, out)
 }
 
-func (d *Disk) readEntryFrom(log *walHandle, index uint64, out *raft.Log) (s uint32, err error) {
+func (d *Disk) readEntryFrom(log *walHandle, index uint64, out *raft.Log) (checksum uint32, err error) {
 	defer func() {
 		// raft-wal panics if a length on disk is corrupt.
 		if r := recover(); r != nil {
@@ -244,16 +244,16 @@ func (d *Disk) readEntryFrom(log *walHandle, index uint64, out *raft.Log) (s uin
 		}
 	}()
 	if err := log.GetLog(index, out); err != nil {
-		if err == raft.ErrLogNotFound || errors.Is(err, wal.ErrClosed) || isEnvironmentError(err) { //nolint:errorlint // raft compares by identity
+		if err == raft.ErrLogNotFound || errors.Is(err, wal.ErrClosed) || isNonCorruptionOSError(err) { //nolint:errorlint // raft compares by identity
 			return 0, err
 		}
 		return 0, &durable.CorruptionError{Path: d.segmentPathFor(index), Index: index, Reason: "entry does not decode", Err: err}
 	}
-	s, problem := verifyAndStripChecksum(index, out)
+	checksum, problem := verifyAndStripChecksum(index, out)
 	if problem != "" {
 		return 0, &durable.CorruptionError{Path: d.segmentPathFor(index), Index: index, Reason: problem}
 	}
-	return s, nil
+	return checksum, nil
 }
 
 // StoreLog implements raft.LogStore.
@@ -290,9 +290,9 @@ func (d *Disk) storeEntriesLocked(logs []*raft.Log) error {
 	if len(logs) == 0 {
 		return nil
 	}
-	sealed, s := d.checksummer.addChecksums(logs)
+	sealed, s := d.checksummer.copyWithChecksums(logs)
 	defer d.checksummer.releaseEntries()
-	if err := d.appendWithRetry(sealed); err != nil {
+	if err := d.appendReopeningIfBroken(sealed); err != nil {
 		if disk.IsFull(err) {
 			d.space.low.Store(true)
 		}
@@ -306,7 +306,7 @@ func (d *Disk) storeEntriesLocked(logs []*raft.Log) error {
 	return d.advanceMark(func(m *Mark) { m.LogIndex, m.LogTerm, m.LogSum = last.Index, last.Term, s })
 }
 
-func (d *Disk) appendWithRetry(logs []*raft.Log) error {
+func (d *Disk) appendReopeningIfBroken(logs []*raft.Log) error {
 	if err := d.reopenIfBroken(); err != nil {
 		return err
 	}
@@ -315,7 +315,7 @@ func (d *Disk) appendWithRetry(logs []*raft.Log) error {
 		// The last segment is full, and the next could not be added to the list.
 		d.log.broken = err
 	}
-	if err == nil || d.log.appendError() == nil {
+	if err == nil || d.log.brokenReason() == nil {
 		return err
 	}
 	if err := d.reopenIfBroken(); err != nil {
@@ -363,7 +363,7 @@ func (d *Disk) DeleteRange(from, to uint64) error {
 				return fmt.Errorf("reserve space for the entries that replace them: %w", err)
 			}
 		}
-		if err := d.lowerMark(first, from); err != nil {
+		if err := d.lowerMarkBeforeTruncate(first, from); err != nil {
 			return err
 		}
 	}
@@ -376,12 +376,12 @@ func (d *Disk) DeleteRange(from, to uint64) error {
 	return nil
 }
 
-// lowerMark lowers the mark before all entries from index on are deleted.
-func (d *Disk) lowerMark(first, index uint64) error {
+// lowerMarkBeforeTruncate lowers the mark before all entries from index on are deleted.
+func (d *Disk) lowerMarkBeforeTruncate(firstIndex, deleteFrom uint64) error {
 	var m Mark
-	if index > first {
+	if deleteFrom > firstIndex {
 		var l raft.Log
-		s, err := d.readEntry(index-1, &l)
+		s, err := d.readEntry(deleteFrom-1, &l)
 		if err != nil {
 			return err
 		}
@@ -455,7 +455,7 @@ func (d *Disk) IsLowOnSpace() bool { return d.space.low.Load() }
 // snapshot could replace. It never blocks for long.
 func (d *Disk) NeedsCompaction() bool {
 	state, _ := d.meta.Load("") // never fails
-	return len(state.Segments) > 1 && isNearlyFull(d.Dir, int64(d.SegmentBytes))
+	return len(state.Segments) > 1 && lacksSpaceForTwoSegments(d.Dir, int64(d.SegmentBytes))
 }
 
 // ReserveSpace prepares the log for new entries after the disk was full, and restores the reserve. It
@@ -472,7 +472,7 @@ func (d *Disk) ReserveSpace() error {
 	}
 	err := d.reopenIfBroken()
 	if err == nil {
-		err = d.log.files.allocateTail()
+		err = d.log.files.preallocateTailSegment()
 	}
 	if err == nil {
 		err = d.space.refill()

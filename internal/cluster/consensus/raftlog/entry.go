@@ -51,9 +51,9 @@ type checksummer struct {
 	tails []byte
 }
 
-// addChecksums returns the entries with their checksums and the last entry's checksum.
+// copyWithChecksums returns the entries with their checksums and the last entry's checksum.
 // The result is valid until the next call.
-func (s *checksummer) addChecksums(logs []*raft.Log) ([]*raft.Log, uint32) {
+func (s *checksummer) copyWithChecksums(logs []*raft.Log) ([]*raft.Log, uint32) {
 	s.logs, s.ptrs, s.tails = s.logs[:0], s.ptrs[:0], s.tails[:0]
 	var last uint32
 	for _, l := range logs {
@@ -75,7 +75,7 @@ func (s *checksummer) releaseEntries() { clear(s.logs) }
 
 // verifyAndStripChecksum verifies a stored entry and removes the checksum from its Extensions. It returns the checksum
 // and a description of the corruption, or "" if there is none.
-func verifyAndStripChecksum(index uint64, l *raft.Log) (uint32, string) {
+func verifyAndStripChecksum(wantIndex uint64, l *raft.Log) (uint32, string) {
 	n := len(l.Extensions) - checksumSize
 	if n < 0 {
 		return 0, "entry has no checksum"
@@ -86,7 +86,7 @@ func verifyAndStripChecksum(index uint64, l *raft.Log) (uint32, string) {
 		l.Extensions = nil
 	}
 	switch {
-	case l.Index != index:
+	case l.Index != wantIndex:
 		return 0, "there is another entry in its place"
 	case entryChecksum(l) != stored:
 		return 0, "entry checksum does not match"

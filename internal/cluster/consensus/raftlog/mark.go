@@ -49,8 +49,8 @@ type markFile struct {
 	dirty bool // written but not fsynced
 }
 
-// openMark opens or creates the file. found reports whether it existed.
-func openMark(files durable.FS, path string) (m *markFile, found bool, err error) {
+// openOrCreateMarkFile opens or creates the file. found reports whether it existed.
+func openOrCreateMarkFile(files durable.FS, path string) (m *markFile, existed bool, err error) {
 	f, err := files.OpenFile(path, os.O_RDWR)
 	if errors.Is(err, fs.ErrNotExist) {
 		m, err = createMark(files, path)
@@ -153,14 +153,14 @@ func (m *markFile) writeSlotLocked(change func(*Mark)) error {
 }
 
 func (m *markFile) syncLocked() error {
-	applied, err := m.hideApplied()
+	applied, err := m.clearAppliedBeforeSync()
 	if err != nil {
 		return err
 	}
 	if err := m.f.Sync(); err != nil {
 		return fmt.Errorf("flush %s: %w", m.path, err)
 	}
-	if err := m.restoreApplied(applied); err != nil {
+	if err := m.rewriteAppliedAfterSync(applied); err != nil {
 		return err
 	}
 	m.dirty = false

@@ -109,7 +109,7 @@ func (m *metaFile) replaceContentLocked(next metaContent) error {
 	if err != nil {
 		return fmt.Errorf("encode %s: %w", m.path, err)
 	}
-	if err := m.space.retryWithReserve(func() error { return durable.WriteFS(m.space, m.path, b) }); err != nil {
+	if err := m.space.writeFreeingReserveIfFull(func() error { return durable.WriteFS(m.space, m.path, b) }); err != nil {
 		return err
 	}
 	m.content = next

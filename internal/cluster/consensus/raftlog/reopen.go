@@ -28,8 +28,8 @@ type walHandle struct {
 	broken error // the reason why the log must be reopened before it accepts entries
 }
 
-// appendError returns the reason why the log accepts no entries, or nil.
-func (l *walHandle) appendError() error {
+// brokenReason returns the reason why the log accepts no entries, or nil.
+func (l *walHandle) brokenReason() error {
 	if l.broken != nil {
 		return l.broken
 	}
@@ -39,8 +39,8 @@ func (l *walHandle) appendError() error {
 }
 
 // walHandle opens the log. On a full disk the log may be read-only.
-func (d *Disk) openLog() (*walHandle, error) {
-	log, err := d.tryOpenLog(false)
+func (d *Disk) openAndRepairWAL() (*walHandle, error) {
+	log, err := d.openWAL(false)
 	if !errors.Is(err, errSealed) {
 		return log, err
 	}
@@ -48,32 +48,32 @@ func (d *Disk) openLog() (*walHandle, error) {
 	if full != nil && !disk.IsFull(full) {
 		return nil, full
 	}
-	if log, err = d.tryOpenLog(full != nil); err == nil {
+	if log, err = d.openWAL(full != nil); err == nil {
 		log.broken = full
 	}
 	return log, err
 }
 
-func (d *Disk) tryOpenLog(allowSealedTail bool) (log *walHandle, err error) {
+func (d *Disk) openWAL(allowSealedTail bool) (log *walHandle, err error) {
 	files := newSegmentFS(d.space)
 	defer func() {
 		// raft-wal slices by lengths it read from disk.
 		if r := recover(); r != nil {
-			err = &durable.CorruptionError{Path: d.logPath(), Reason: fmt.Sprint("log does not open: ", r)}
+			err = &durable.CorruptionError{Path: d.walDir(), Reason: fmt.Sprint("log does not open: ", r)}
 		}
 		if err != nil {
 			files.closeAll()
 		}
 	}()
-	w, err := wal.Open(d.logPath(), wal.WithLogger(logging.NewHCLogger(d.Logger)), wal.WithSegmentSize(d.SegmentBytes),
-		wal.WithMetaStore(d.meta), wal.WithSegmentFiler(segmentFiler{segment.NewFiler(d.logPath(), files), allowSealedTail}))
+	w, err := wal.Open(d.walDir(), wal.WithLogger(logging.NewHCLogger(d.Logger)), wal.WithSegmentSize(d.SegmentBytes),
+		wal.WithMetaStore(d.meta), wal.WithSegmentFiler(segmentFiler{segment.NewFiler(d.walDir(), files), allowSealedTail}))
 	if err == nil {
 		return &walHandle{WAL: w, files: files}, nil
 	}
-	if isEnvironmentError(err) || errors.Is(err, errSealed) {
+	if isNonCorruptionOSError(err) || errors.Is(err, errSealed) {
 		return nil, err
 	}
-	return nil, &durable.CorruptionError{Path: d.logPath(), Reason: "log does not open", Err: err}
+	return nil, &durable.CorruptionError{Path: d.walDir(), Reason: "log does not open", Err: err}
 }
 
 var errSealed = errors.New("the newest segment is full")
@@ -125,12 +125,12 @@ func (d *Disk) repairSealedTail() error {
 	state, _ := d.meta.Load("") // never fails
 	state.Segments = slices.Clone(state.Segments)
 	tail := &state.Segments[len(state.Segments)-1]
-	f, err := d.space.OpenFile(filepath.Join(d.logPath(), segment.FileName(*tail)), os.O_RDWR)
+	f, err := d.space.OpenFile(filepath.Join(d.walDir(), segment.FileName(*tail)), os.O_RDWR)
 	if err != nil {
 		return err
 	}
 	defer f.Close() // changes are fsynced first
-	whole, err := readBatches(f)
+	whole, err := scanCompleteBatches(f)
 	if err != nil {
 		return err
 	}
@@ -161,9 +161,9 @@ type batchSummary struct {
 // fileHeader is the size of a segment's header, which is part of its first batch.
 const fileHeader = 32
 
-// readBatches reads a segment up to its last complete batch. A batch has a frame for each entry, in
+// scanCompleteBatches reads a segment up to its last complete batch. A batch has a frame for each entry, in
 // the last batch a frame with the index, and a frame with the checksum of the others.
-func readBatches(f io.ReaderAt) (batchSummary, error) {
+func scanCompleteBatches(f io.ReaderAt) (batchSummary, error) {
 	found := batchSummary{end: fileHeader}
 	now := found
 	sum := crc32.New(durable.CRC32CTable())
@@ -211,7 +211,7 @@ func ignoreEOF(err error) error {
 // reopenIfBroken reopens the log if raft-wal cannot continue after a failure. Readers use the old one until the new one
 // has been verified against it. mu must be held.
 func (d *Disk) reopenIfBroken() error {
-	if d.log.appendError() == nil {
+	if d.log.brokenReason() == nil {
 		return nil
 	}
 	if d.rollbackState != nil {
@@ -220,11 +220,11 @@ func (d *Disk) reopenIfBroken() error {
 		}
 		d.rollbackState = nil
 	}
-	next, err := d.openLog()
+	next, err := d.openAndRepairWAL()
 	if err != nil {
 		return fmt.Errorf("reopen the log: %w", err)
 	}
-	if err = next.appendError(); err == nil {
+	if err = next.brokenReason(); err == nil {
 		err = d.verifyReopenedLog(next)
 	}
 	if err != nil {
@@ -252,7 +252,7 @@ func (d *Disk) verifyReopenedLog(next *walHandle) error {
 		newLast, _ = next.LastIndex()
 	}
 	if newFirst != first || newLast != last {
-		return &durable.CorruptionError{Path: d.logPath(), Index: newLast + 1,
+		return &durable.CorruptionError{Path: d.walDir(), Index: newLast + 1,
 			Reason: fmt.Sprintf("has entries %d to %d after it was reopened, not %d to %d", newFirst, newLast, first, last)}
 	}
 	if last == 0 {

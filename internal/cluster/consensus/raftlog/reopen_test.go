@@ -91,7 +91,7 @@ func TestTornSealIsNoSeal(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		whole, err := readBatches(f)
+		whole, err := scanCompleteBatches(f)
 		if err != nil || whole.entries != 10 || whole.index != 0 {
 			t.Fatalf("readBatches = %+v, %v", whole, err)
 		}

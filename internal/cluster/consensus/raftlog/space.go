@@ -50,8 +50,8 @@ func newSpaceReserve(files durable.FS, path string, segmentBytes int) *spaceRese
 	return s
 }
 
-// isNearlyFull reports whether the file system of dir has no space for two segments.
-func isNearlyFull(dir string, segmentBytes int64) bool {
+// lacksSpaceForTwoSegments reports whether the file system of dir has no space for two segments.
+func lacksSpaceForTwoSegments(dir string, segmentBytes int64) bool {
 	usage, err := disk.UsageOf(dir)
 	return err == nil && int64(usage.Free) < 2*segmentBytes
 }
@@ -103,9 +103,9 @@ func (s *spaceReserve) shrinkTo(size int64) bool {
 	return true
 }
 
-// retryWithReserve calls write, which writes a small file. If the disk is full, it frees the reserve and calls write
+// writeFreeingReserveIfFull calls write, which writes a small file. If the disk is full, it frees the reserve and calls write
 // again.
-func (s *spaceReserve) retryWithReserve(write func() error) error {
+func (s *spaceReserve) writeFreeingReserveIfFull(write func() error) error {
 	err := write()
 	if disk.IsFull(err) && s.shrinkTo(0) {
 		err = write()

@@ -270,7 +270,7 @@ func TestEntryCacheIsBoundedByBytes(t *testing.T) {
 func TestMarkSurvivesATornWrite(t *testing.T) {
 	t.Parallel()
 	path := t.TempDir() + "/mark"
-	m, found, err := openMark(durable.OS{}, path)
+	m, found, err := openOrCreateMarkFile(durable.OS{}, path)
 	if err != nil || found {
 		t.Fatal(found, err)
 	}
@@ -291,7 +291,7 @@ func TestMarkSurvivesATornWrite(t *testing.T) {
 		}
 	}
 	// After the mark was lowered, no slot has the older one.
-	m, _, err = openMark(durable.OS{}, path)
+	m, _, err = openOrCreateMarkFile(durable.OS{}, path)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -72,7 +72,7 @@ func (f *segmentFS) ListDir(dir string) ([]string, error) {
 func (f *segmentFS) Create(dir, name string, size uint64) (types.WritableFile, error) {
 	path := filepath.Join(dir, name)
 	var h durable.File
-	err := f.space.retryWithReserve(func() (err error) {
+	err := f.space.writeFreeingReserveIfFull(func() (err error) {
 		h, err = f.space.OpenFile(path, os.O_RDWR|os.O_CREATE|os.O_EXCL)
 		return err
 	})
@@ -86,7 +86,7 @@ func (f *segmentFS) Create(dir, name string, size uint64) (types.WritableFile, e
 		return nil, err
 	}
 	s := &segmentFile{File: h, files: f, dir: dir, size: int64(size)}
-	if isNearlyFull(dir, s.size) {
+	if lacksSpaceForTwoSegments(dir, s.size) {
 		s.size /= 2 // the file can grow; a snapshot needs space before old segments can be deleted
 	}
 	if s.preallocate() != nil {
@@ -137,18 +137,18 @@ func (f *segmentFS) Delete(dir, name string) error {
 	return f.space.SyncDir(dir)
 }
 
-func (f *segmentFS) trackFile(s *segmentFile, tail bool) *segmentFile {
+func (f *segmentFS) trackFile(s *segmentFile, isTail bool) *segmentFile {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.open[s] = struct{}{}
-	if tail {
+	if isTail {
 		f.tail = s
 	}
 	return s
 }
 
-// allocateTail allocates disk space for the newest segment.
-func (f *segmentFS) allocateTail() error {
+// preallocateTailSegment allocates disk space for the newest segment.
+func (f *segmentFS) preallocateTailSegment() error {
 	f.mu.Lock()
 	tail := f.tail
 	f.mu.Unlock()
@@ -228,22 +228,22 @@ func (s *segmentFile) preallocate() error {
 
 // allocateForBatch allocates disk space for a batch that ends at end, beyond the space of the file. A large
 // batch must leave the space for entries of elections and for the small files.
-func (s *segmentFile) allocateForBatch(end int64, large bool) error {
-	if large {
-		end += s.files.space.smallBatchBytes
+func (s *segmentFile) allocateForBatch(endOffset int64, keepElectionSpace bool) error {
+	if keepElectionSpace {
+		endOffset += s.files.space.smallBatchBytes
 	}
-	if end <= s.allocated {
+	if endOffset <= s.allocated {
 		return nil
 	}
-	if large {
+	if keepElectionSpace {
 		if err := s.files.space.growTo(smallFileBytes); err != nil {
 			return err
 		}
 	}
-	if err := s.Allocate(s.allocated, end-s.allocated); err != nil {
+	if err := s.Allocate(s.allocated, endOffset-s.allocated); err != nil {
 		return err
 	}
-	s.allocated = end
+	s.allocated = endOffset
 	return nil
 }
 

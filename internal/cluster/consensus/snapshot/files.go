@@ -41,17 +41,17 @@ func (f fileSink) Close() error {
 	if err != nil {
 		err = errors.Join(err, f.state.Truncate(0), os.RemoveAll(f.dirPath()))
 	}
-	return f.store.reportIfDiskFull(errors.Join(err, f.cleanUp()))
+	return f.store.reportIfDiskFull(errors.Join(err, f.closeAndRemoveUnfinished()))
 }
 
 // Cancel implements raft.SnapshotSink.
 func (f fileSink) Cancel() error {
-	_ = f.SnapshotSink.Cancel() // cleanUp removes the remaining files
-	return errors.Join(f.state.Truncate(0), f.cleanUp())
+	_ = f.SnapshotSink.Cancel() // closeAndRemoveUnfinished removes the remaining files
+	return errors.Join(f.state.Truncate(0), f.closeAndRemoveUnfinished())
 }
 
-// cleanUp removes the files of an unfinished snapshot.
-func (f fileSink) cleanUp() error {
+// closeAndRemoveUnfinished removes the files of an unfinished snapshot.
+func (f fileSink) closeAndRemoveUnfinished() error {
 	s := f.store
 	s.mu.Lock()
 	defer s.mu.Unlock()

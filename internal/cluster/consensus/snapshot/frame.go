@@ -50,8 +50,8 @@ func (h Header) equal(o Header) bool {
 		reflect.DeepEqual(h.Configuration.Servers, o.Configuration.Servers)
 }
 
-// encode returns the beginning of the frame, with the header.
-func (h Header) encode() ([]byte, error) {
+// encodeWithPreamble returns the beginning of the frame, with the header.
+func (h Header) encodeWithPreamble() ([]byte, error) {
 	j, err := json.Marshal(h)
 	if err != nil {
 		return nil, fmt.Errorf("encode snapshot header: %w", err)

@@ -40,13 +40,13 @@ func (s *framingSink) Write(p []byte) (int, error) {
 		if len(s.first) < len(magic) {
 			return len(p), nil
 		}
-		return len(p), s.startFrame()
+		return len(p), s.startFramingOrVerifying()
 	}
 	return len(p), s.writeAndHash(p)
 }
 
-// startFrame uses the first bytes to determine whether they come from the state machine or the leader.
-func (s *framingSink) startFrame() error {
+// startFramingOrVerifying uses the first bytes to determine whether they come from the state machine or the leader.
+func (s *framingSink) startFramingOrVerifying() error {
 	first := s.first
 	s.first = nil
 	if bytes.HasPrefix(first, []byte(magic)) {
@@ -61,7 +61,7 @@ func (s *framingSink) startFrame() error {
 		return s.writeAndHash(first)
 	}
 	s.hash = sha256.New()
-	head, err := s.header.encode()
+	head, err := s.header.encodeWithPreamble()
 	if err == nil {
 		err = s.writeAndHash(head)
 	}
@@ -94,7 +94,7 @@ func (s *framingSink) Close() error {
 		return nil
 	}
 	s.closed = true
-	if err := s.finishFrame(); err != nil {
+	if err := s.writeOrVerifyTrailer(); err != nil {
 		return errors.Join(fmt.Errorf("snapshot of index %d: %w", s.header.Index, err), s.SnapshotSink.Cancel())
 	}
 	if err := s.SnapshotSink.Close(); err != nil {
@@ -103,9 +103,9 @@ func (s *framingSink) Close() error {
 	return s.onStored(s.header)
 }
 
-func (s *framingSink) finishFrame() error {
+func (s *framingSink) writeOrVerifyTrailer() error {
 	if s.failed == nil && s.hash == nil && s.check == nil {
-		s.failed = s.startFrame()
+		s.failed = s.startFramingOrVerifying()
 	}
 	if s.check != nil {
 		_ = s.check.Close() // never fails

@@ -216,7 +216,7 @@ func (s *Store) List() ([]*raft.SnapshotMeta, error) {
 	}
 	good := metas[:0]
 	for _, m := range metas {
-		if s.headerMatches(m) {
+		if s.fileHeaderMatchesMeta(m) {
 			good = append(good, m)
 			continue
 		}
@@ -227,7 +227,7 @@ func (s *Store) List() ([]*raft.SnapshotMeta, error) {
 	return good, nil
 }
 
-func (s *Store) headerMatches(m *raft.SnapshotMeta) bool {
+func (s *Store) fileHeaderMatchesMeta(m *raft.SnapshotMeta) bool {
 	f, err := os.Open(filepath.Join(s.dir, m.ID, stateName))
 	if err != nil {
 		return false

@@ -91,7 +91,7 @@ func (n *Network) setCut(from, to string, cut bool) {
 }
 
 // lookupRoute returns the transport at addr, and whether packets reach it.
-func (n *Network) lookupRoute(from netip.AddrPort, addr string) (t *Transport, open bool) {
+func (n *Network) lookupRoute(from netip.AddrPort, addr string) (t *Transport, reachable bool) {
 	to, err := netip.ParseAddrPort(addr)
 	if err != nil {
 		return nil, false
@@ -151,7 +151,7 @@ func (t *Transport) StreamCh() <-chan net.Conn { return t.streams }
 // is cut.
 func (t *Transport) DialContext(ctx context.Context, addr string) (net.Conn, error) {
 	peer, open := t.net.lookupRoute(t.addr, addr)
-	if back, backOpen := t.net.lookupRoute(t.peerAddr(addr), t.addr.String()); back != nil && !backOpen {
+	if back, backOpen := t.net.lookupRoute(t.parseAddrOrZero(addr), t.addr.String()); back != nil && !backOpen {
 		open = false
 	}
 	switch {
@@ -170,7 +170,7 @@ func (t *Transport) DialContext(ctx context.Context, addr string) (net.Conn, err
 	}
 }
 
-func (t *Transport) peerAddr(addr string) netip.AddrPort {
+func (t *Transport) parseAddrOrZero(addr string) netip.AddrPort {
 	ap, _ := netip.ParseAddrPort(addr) // no transport has the zero value
 	return ap
 }

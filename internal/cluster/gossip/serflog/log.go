@@ -78,7 +78,7 @@ func (w *libraryLog) Write(line []byte) (int, error) {
 				w.onReject(string(bytes.TrimPrefix(source, []byte(" from="))), r.reason)
 			}
 		}
-		if !r.every && w.suppressRepeat(r.text, line) {
+		if !r.every && w.seenRecentlyOrRecord(r.text, line) {
 			return len(line), nil
 		}
 		_, err := w.next.Write(append(out, '\n'))
@@ -92,7 +92,7 @@ func (w *libraryLog) Write(line []byte) (int, error) {
 	for _, text := range frequentLines {
 		if bytes.Contains(line, []byte(text)) {
 			message, _, _ := bytes.Cut(line, []byte(" from="))
-			if w.suppressRepeat(string(message), line) {
+			if w.seenRecentlyOrRecord(string(message), line) {
 				return len(line), nil
 			}
 		}
@@ -100,9 +100,9 @@ func (w *libraryLog) Write(line []byte) (int, error) {
 	return w.next.Write(line)
 }
 
-// suppressRepeat reports whether a line with this text and host was logged within repeatInterval. If not, it
+// seenRecentlyOrRecord reports whether a line with this text and host was logged within repeatInterval. If not, it
 // records the line.
-func (w *libraryLog) suppressRepeat(text string, line []byte) bool {
+func (w *libraryLog) seenRecentlyOrRecord(text string, line []byte) bool {
 	key := text
 	if i := bytes.LastIndex(line, []byte(" from=")); i >= 0 {
 		host := line[i:]

@@ -88,8 +88,8 @@ func (in inspector) decrypt(b, header []byte) ([]byte, error) {
 	return nil, nil
 }
 
-// invalidateTag keeps memberlist from decrypting an uninspected message with a key that is installed in the meantime.
-func invalidateTag(b []byte) {
+// scrambleAuthTag keeps memberlist from decrypting an uninspected message with a key that is installed in the meantime.
+func scrambleAuthTag(b []byte) {
 	if len(b) >= nonceEnd+tagBytes {
 		_, _ = rand.Read(b[len(b)-tagBytes:]) // never fails
 	}
@@ -105,7 +105,7 @@ func (in inspector) checkPacket(b []byte) error {
 	case plain != nil:
 		b = plain
 	case in.requiresEncryption():
-		invalidateTag(b)
+		scrambleAuthTag(b)
 		return nil
 	}
 	if len(b) >= 5 && b[0] == typeChecksum {
@@ -124,15 +124,15 @@ func (in inspector) checkPacket(b []byte) error {
 		}
 	}
 	if hasType(b, typeCompound) {
-		return checkCompound(b[1:])
+		return validateCompoundMessage(b[1:])
 	}
 	return nil
 }
 
 func hasType(b []byte, typ byte) bool { return len(b) > 0 && b[0] == typ }
 
-// checkCompound checks a count, as many 16-bit lengths, and the parts.
-func checkCompound(b []byte) error {
+// validateCompoundMessage checks a count, as many 16-bit lengths, and the parts.
+func validateCompoundMessage(b []byte) error {
 	if len(b) == 0 || len(b) < 1+2*int(b[0]) {
 		return errMalformed
 	}
@@ -147,9 +147,9 @@ func checkCompound(b []byte) error {
 	return nil
 }
 
-// readStream reads and checks the one message that a stream has in each direction, and returns it as it was received. It
+// readValidatedMessage reads and checks the one message that a stream has in each direction, and returns it as it was received. It
 // calls onLarge before it inspects more than maxPacketBytes.
-func (in inspector) readStream(conn io.Reader, onLarge func() error) ([]byte, error) {
+func (in inspector) readValidatedMessage(conn io.Reader, onLarge func() error) ([]byte, error) {
 	var raw bytes.Buffer
 	source := io.TeeReader(io.LimitReader(conn, maxStreamBytes), &raw)
 	first := make([]byte, 4096)
@@ -173,21 +173,21 @@ func (in inspector) readStream(conn io.Reader, onLarge func() error) ([]byte, er
 		sealed := raw.Bytes()[len(header):][:size]
 		plain, err := in.decrypt(sealed, header[:])
 		if plain == nil {
-			invalidateTag(sealed)
+			scrambleAuthTag(sealed)
 			return raw.Bytes(), err
 		}
 		message = bytes.NewReader(plain)
 	} else if in.requiresEncryption() {
 		return raw.Bytes(), nil
 	}
-	if err := checkStream(message, onLarge, false); err != nil {
+	if err := validateStreamMessage(message, onLarge, false); err != nil {
 		return nil, fmt.Errorf("rejected gossip stream: %w", err)
 	}
 	return raw.Bytes(), nil
 }
 
-// checkStream checks the plaintext of a stream.
-func checkStream(message io.Reader, onLarge func() error, decompressed bool) error {
+// validateStreamMessage checks the plaintext of a stream.
+func validateStreamMessage(message io.Reader, onLarge func() error, decompressed bool) error {
 	r := msgp.NewReader(&meteredReader{source: io.LimitReader(message, maxStreamBytes), onLarge: onLarge})
 	typ, err := r.R.ReadByte()
 	if err != nil {
@@ -202,7 +202,7 @@ func checkStream(message io.Reader, onLarge func() error, decompressed bool) err
 		if err != nil {
 			return err
 		}
-		if err := checkStream(content, onLarge, true); err != nil {
+		if err := validateStreamMessage(content, onLarge, true); err != nil {
 			return err
 		}
 		if n, _ := content.Read(make([]byte, 1)); n > 0 { // memberlist also decompresses what follows the message
@@ -211,17 +211,17 @@ func checkStream(message io.Reader, onLarge func() error, decompressed bool) err
 	case typeUser: // Serf sends none over TCP, and handling them concurrently races on the responses of a query
 		return errMalformed
 	case typeState:
-		return checkState(r)
+		return validatePushPullState(r)
 	case typePing, typeAck, typeError:
-		return checkMsgpackValue(r, maxDepth, new(maxValues))
+		return skipBoundedMsgpackValue(r, maxDepth, new(maxValues))
 	}
 	return nil
 }
 
-// checkState checks a header, the members that it announces, and Serf's part of the state.
-func checkState(r *msgp.Reader) error {
+// validatePushPullState checks a header, the members that it announces, and Serf's part of the state.
+func validatePushPullState(r *msgp.Reader) error {
 	var members, serfBytes int
-	err := readFields(r, func(name string) (err error) {
+	err := forEachMapField(r, func(name string) (err error) {
 		switch name {
 		case "Nodes":
 			members, err = r.ReadInt()
@@ -241,7 +241,7 @@ func checkState(r *msgp.Reader) error {
 		return errMalformed
 	}
 	for range members {
-		if err := checkMsgpackValue(r, maxDepth, new(maxValues)); err != nil {
+		if err := skipBoundedMsgpackValue(r, maxDepth, new(maxValues)); err != nil {
 			return err
 		}
 	}
@@ -253,7 +253,7 @@ func checkState(r *msgp.Reader) error {
 	if _, err := state.R.ReadByte(); err != nil { // the type
 		return err
 	}
-	if err := checkMsgpackValue(state, maxDepth, new(maxValues)); err != nil {
+	if err := skipBoundedMsgpackValue(state, maxDepth, new(maxValues)); err != nil {
 		return err
 	}
 	if rest.N > 0 {
@@ -262,14 +262,14 @@ func checkState(r *msgp.Reader) error {
 	return nil
 }
 
-// checkMsgpackValue skips a MessagePack value, and subtracts the values that it contains from budget. It rejects extensions: agents
+// skipBoundedMsgpackValue skips a MessagePack value, and subtracts the values that it contains from budget. It rejects extensions: agents
 // send none, and the libraries' decoder has no depth limit for them.
-func checkMsgpackValue(r *msgp.Reader, depth int, budget *int) error {
+func skipBoundedMsgpackValue(r *msgp.Reader, depthLeft int, valuesLeft *int) error {
 	typ, err := r.NextType()
 	if err != nil {
 		return err
 	}
-	if *budget--; *budget < 0 || depth == 0 {
+	if *valuesLeft--; *valuesLeft < 0 || depthLeft == 0 {
 		return errMalformed
 	}
 	var n uint32
@@ -278,7 +278,7 @@ func checkMsgpackValue(r *msgp.Reader, depth int, budget *int) error {
 	case msgp.NilType, msgp.BoolType, msgp.IntType, msgp.UintType, msgp.Float32Type, msgp.Float64Type:
 		return r.Skip()
 	case msgp.StrType, msgp.BinType:
-		size, err := readSize(r, maxPacketBytes)
+		size, err := readStringLength(r, maxPacketBytes)
 		if err == nil {
 			_, err = r.R.Skip(size)
 		}
@@ -293,7 +293,7 @@ func checkMsgpackValue(r *msgp.Reader, depth int, budget *int) error {
 		return errMalformed
 	}
 	for ; err == nil && children > 0; children-- {
-		err = checkMsgpackValue(r, depth-1, budget)
+		err = skipBoundedMsgpackValue(r, depthLeft-1, valuesLeft)
 	}
 	return err
 }
@@ -301,7 +301,7 @@ func checkMsgpackValue(r *msgp.Reader, depth int, budget *int) error {
 // newDecompressingReader reads a compressed message and returns a reader of its content.
 func newDecompressingReader(r *msgp.Reader) (io.Reader, error) {
 	var compressed []byte
-	err := readFields(r, func(name string) (err error) {
+	err := forEachMapField(r, func(name string) (err error) {
 		switch name {
 		case "Algo":
 			_, err = r.ReadInt()
@@ -318,8 +318,8 @@ func newDecompressingReader(r *msgp.Reader) (io.Reader, error) {
 	return lzw.NewReader(bytes.NewReader(compressed), lzw.LSB, 8), nil
 }
 
-// readFields reads a map. readValue reads the value of each field.
-func readFields(r *msgp.Reader, readValue func(name string) error) error {
+// forEachMapField reads a map. readValue reads the value of each field.
+func forEachMapField(r *msgp.Reader, readValue func(name string) error) error {
 	n, err := r.ReadMapHeader()
 	for ; err == nil && n > 0; n-- {
 		var name []byte
@@ -332,7 +332,7 @@ func readFields(r *msgp.Reader, readValue func(name string) error) error {
 
 // readBytes reads a string. It allocates no memory for the size that the message announces.
 func readBytes(r *msgp.Reader, limit uint32) ([]byte, error) {
-	size, err := readSize(r, limit)
+	size, err := readStringLength(r, limit)
 	if err != nil {
 		return nil, err
 	}
@@ -343,8 +343,8 @@ func readBytes(r *msgp.Reader, limit uint32) ([]byte, error) {
 	return b, err
 }
 
-// readSize reads the header of a string or of binary data.
-func readSize(r *msgp.Reader, limit uint32) (int, error) {
+// readStringLength reads the header of a string or of binary data.
+func readStringLength(r *msgp.Reader, limit uint32) (int, error) {
 	typ, err := r.NextType()
 	if err != nil {
 		return 0, err
@@ -387,16 +387,16 @@ type inspectedConn struct {
 	held    chan struct{}                 // size 1; full while this stream has a slot
 }
 
-func (in inspector) wrapConn(conn net.Conn, slots chan struct{}) net.Conn {
-	c := &inspectedConn{Conn: conn, slots: slots, held: make(chan struct{}, 1)}
+func (in inspector) newInspectedConn(conn net.Conn, largeStreamSlots chan struct{}) net.Conn {
+	c := &inspectedConn{Conn: conn, slots: largeStreamSlots, held: make(chan struct{}, 1)}
 	c.message = sync.OnceValues(func() (*bytes.Buffer, error) {
-		b, err := in.readStream(conn, sync.OnceValue(c.acquireSlot))
+		b, err := in.readValidatedMessage(conn, sync.OnceValue(c.acquireLargeStreamSlot))
 		return bytes.NewBuffer(b), err
 	})
 	return c
 }
 
-func (c *inspectedConn) acquireSlot() error {
+func (c *inspectedConn) acquireLargeStreamSlot() error {
 	if c.slots == nil {
 		return nil
 	}

@@ -37,7 +37,7 @@ func listenSockets(cfg Config) (Carrier, error) {
 // the cause, so this function tries to listen again to find it.
 func explainListenError(cfg Config, err error) error {
 	addr := net.JoinHostPort(cfg.BindAddr, strconv.Itoa(cfg.BindPort))
-	cause := tryListen(addr)
+	cause := probePortAvailable(addr)
 	switch {
 	case errors.Is(cause, syscall.EADDRINUSE):
 		return failure.Newf(failure.Invalid, "gossip address %s is in use%s: stop the other process, "+
@@ -50,7 +50,7 @@ func explainListenError(cfg Config, err error) error {
 	}
 }
 
-func tryListen(addr string) error {
+func probePortAvailable(addr string) error {
 	tcp, err := net.Listen("tcp", addr)
 	if err != nil {
 		return err

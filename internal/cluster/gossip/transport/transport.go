@@ -171,7 +171,7 @@ func (t *Transport) acceptStream(conn net.Conn) {
 		_ = conn.Close() // refused: no data was read or written
 		return
 	}
-	counted := &countedConn{Conn: t.inspect.wrapConn(conn, t.large), closed: sync.OnceFunc(func() { t.limit.release(host) })}
+	counted := &countedConn{Conn: t.inspect.newInspectedConn(conn, t.large), closed: sync.OnceFunc(func() { t.limit.release(host) })}
 	select {
 	case t.streams <- counted:
 	case <-t.stop:
@@ -211,5 +211,5 @@ func (t *Transport) DialAddressTimeout(a memberlist.Address, timeout time.Durati
 	if err != nil {
 		return nil, err
 	}
-	return t.inspect.wrapConn(conn, nil), nil
+	return t.inspect.newInspectedConn(conn, nil), nil
 }
