@@ -49,8 +49,8 @@ func (t pathTarget) allowsClient(r *http.Request) bool {
 	return ip.IsLoopback() || ip.String() == t.agentAddress || localAddr != nil && localAddr.AddrPort().Addr().Unmap() == ip
 }
 
-// exposedPaths returns a registration's exposed paths by listen address.
-func exposedPaths(c *proxycfg.Snapshot, s settings) map[address]pathTargets {
+// exposedPathsByListener returns a registration's exposed paths by listen address.
+func exposedPathsByListener(c *proxycfg.Snapshot, s settings) map[address]pathTargets {
 	all := map[address]pathTargets{}
 	for _, e := range c.Registration.Proxy.Expose.Paths {
 		if e.ListenerPort == 0 || e.Path == "" {

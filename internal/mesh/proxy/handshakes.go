@@ -25,8 +25,8 @@ type pendingHandshakes struct {
 	limitLogged bool
 }
 
-// add adds a connection. The caller must pass the result to remove.
-func (h *pendingHandshakes) add(c net.Conn) *list.Element {
+// addEvictingOldest adds a connection. The caller must pass the result to remove.
+func (h *pendingHandshakes) addEvictingOldest(c net.Conn) *list.Element {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if h.open.Len() >= h.limit {
@@ -47,8 +47,8 @@ func (h *pendingHandshakes) remove(e *list.Element) {
 	h.limitLogged = h.limitLogged && h.open.Len() >= h.limit/2
 }
 
-// resetOldest resets the oldest connection. It returns false if there is none.
-func (h *pendingHandshakes) resetOldest() bool {
+// closeOldestConn resets the oldest connection. It returns false if there is none.
+func (h *pendingHandshakes) closeOldestConn() bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	oldest := h.open.Front()

@@ -45,24 +45,24 @@ func (c serviceIdentity) String() string {
 	return c.service + " of " + c.peerName
 }
 
-// updatedFor returns the identity for a snapshot, or i if nothing has changed. i may be nil. authorize is as in
-// newIdentity.
-func (i *tlsIdentity) updatedFor(s *proxycfg.Snapshot, authorize func(serviceIdentity) error) *tlsIdentity {
+// rebuiltIfChanged returns the identity for a snapshot, or i if nothing has changed. i may be nil. authorize is as in
+// newTLSIdentity.
+func (i *tlsIdentity) rebuiltIfChanged(s *proxycfg.Snapshot, authorize func(serviceIdentity) error) *tlsIdentity {
 	if i != nil && i.leaf == s.Leaf && i.roots == s.Roots && i.mesh == s.Mesh && i.peers == s.Peers {
 		return i
 	}
-	return newIdentity(s, authorize)
+	return newTLSIdentity(s, authorize)
 }
 
-// newIdentity returns the identity for a snapshot. authorize decides whether a service is allowed to connect.
-func newIdentity(s *proxycfg.Snapshot, authorize func(serviceIdentity) error) *tlsIdentity {
+// newTLSIdentity returns the identity for a snapshot. authorize decides whether a service is allowed to connect.
+func newTLSIdentity(s *proxycfg.Snapshot, authorize func(serviceIdentity) error) *tlsIdentity {
 	i := &tlsIdentity{leaf: s.Leaf, roots: s.Roots, mesh: s.Mesh, peers: s.Peers}
 	certificate := &s.Leaf.Certificate
 	i.server = &tls.Config{
 		GetCertificate: func(*tls.ClientHelloInfo) (*tls.Certificate, error) { return certificate, nil },
 		ClientAuth:     tls.RequireAnyClientCert, // VerifyConnection verifies it
 		VerifyConnection: func(c tls.ConnectionState) error {
-			client, err := i.verifyPeerChain(c.PeerCertificates, x509.ExtKeyUsageClientAuth)
+			client, err := i.verifyServiceCertChain(c.PeerCertificates, x509.ExtKeyUsageClientAuth)
 			if err != nil {
 				return err
 			}
@@ -115,7 +115,7 @@ func (i *tlsIdentity) clientConfigFor(p upstreamIdentity) *tls.Config {
 	}
 	c.ClientSessionCache = tls.NewLRUClientSessionCache(0)
 	c.VerifyConnection = func(c tls.ConnectionState) error {
-		got, err := i.verifyPeerChain(c.PeerCertificates, x509.ExtKeyUsageServerAuth)
+		got, err := i.verifyServiceCertChain(c.PeerCertificates, x509.ExtKeyUsageServerAuth)
 		if err != nil {
 			return err
 		}
@@ -128,8 +128,8 @@ func (i *tlsIdentity) clientConfigFor(p upstreamIdentity) *tls.Config {
 	return actual.(*tls.Config)
 }
 
-// verifyPeerChain verifies a certificate chain, leaf first, and returns the service it names.
-func (i *tlsIdentity) verifyPeerChain(chain []*x509.Certificate, usage x509.ExtKeyUsage) (serviceIdentity, error) {
+// verifyServiceCertChain verifies a certificate chain, leaf first, and returns the service it names.
+func (i *tlsIdentity) verifyServiceCertChain(chain []*x509.Certificate, usage x509.ExtKeyUsage) (serviceIdentity, error) {
 	if len(chain) == 0 {
 		return serviceIdentity{}, errors.New("it sent no certificate")
 	}

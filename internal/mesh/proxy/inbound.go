@@ -57,7 +57,7 @@ func (in *inbound) applySnapshot(s settings, snapshot *proxycfg.Snapshot) {
 	in.warnAboutL7Intentions()
 	in.mu.Unlock()
 	if changed {
-		in.closeDenied()
+		in.closeDeniedConns()
 	}
 }
 
@@ -77,14 +77,14 @@ func (in *inbound) warnAboutL7Intentions() {
 	in.l7Intentions = text
 }
 
-// closeDenied closes open connections from services that are no longer allowed to connect.
-func (in *inbound) closeDenied() {
+// closeDeniedConns closes open connections from services that are no longer allowed to connect.
+func (in *inbound) closeDeniedConns() {
 	in.mu.Lock()
 	rules, peers := in.rules, in.peers
 	in.mu.Unlock()
 	allowed := map[serviceIdentity]bool{}
 	closed := map[serviceIdentity]int{}
-	in.p.resetSessions(func(s *session) bool {
+	in.p.abortSessions(func(s *session) bool {
 		if s.in != in {
 			return false
 		}
@@ -127,7 +127,7 @@ func (in *inbound) authorizeLocked(client serviceIdentity) error {
 	if d.Allow {
 		return nil
 	}
-	if in.problemsLogged.shouldLog("denied " + client.String()) {
+	if in.problemsLogged.recordIfNew("denied " + client.String()) {
 		in.log.Info("denied a connection", "client", client.String(), logging.KeyReason, cmp.Or(d.Problem, in.rules.Reason(d)))
 	}
 	return errDenied
@@ -135,11 +135,11 @@ func (in *inbound) authorizeLocked(client serviceIdentity) error {
 
 // serve implements server.
 func (in *inbound) serve(ctx context.Context, l net.Listener) error {
-	return in.p.acceptTLS(ctx, l, in.handleConn)
+	return in.p.acceptSessions(ctx, l, in.handleConn)
 }
 
-// acceptTLS accepts connections from other proxies. handle forwards one, or returns why it was rejected.
-func (p *Proxy) acceptTLS(ctx context.Context, l net.Listener, handle func(*session) error) error {
+// acceptSessions accepts connections from other proxies. handle forwards one, or returns why it was rejected.
+func (p *Proxy) acceptSessions(ctx context.Context, l net.Listener, handle func(*session) error) error {
 	return p.acceptLoop(ctx, l, func(c net.Conn) {
 		s := p.addSession(c)
 		go func() {
@@ -154,7 +154,7 @@ func (p *Proxy) acceptTLS(ctx context.Context, l net.Listener, handle func(*sess
 
 // serverHandshake completes the TLS handshake with a session's client.
 func (p *Proxy) serverHandshake(s *session, config *tls.Config, timeout time.Duration) (*relay.Conn, error) {
-	defer p.handshakes.remove(p.handshakes.add(s.accepted))
+	defer p.handshakes.remove(p.handshakes.addEvictingOldest(s.accepted))
 	c := relay.Server(s.accepted, config)
 	return c, c.Handshake(timeout)
 }
@@ -177,7 +177,7 @@ func (in *inbound) authorizeAndForward(s *session, from *relay.Conn, identity *t
 	if err != nil {
 		return err
 	}
-	set, err := in.admitClient(s, client)
+	set, err := in.authorizeAndAcquireSlot(s, client)
 	if err != nil {
 		return err
 	}
@@ -204,16 +204,16 @@ func (in *inbound) authorizeAndForward(s *session, from *relay.Conn, identity *t
 	return nil
 }
 
-// admitClient authorizes and counts a connection whose certificate has been verified. From then on, intention changes
+// authorizeAndAcquireSlot authorizes and counts a connection whose certificate has been verified. From then on, intention changes
 // apply to it.
-func (in *inbound) admitClient(s *session, client serviceIdentity) (settings, error) {
+func (in *inbound) authorizeAndAcquireSlot(s *session, client serviceIdentity) (settings, error) {
 	in.mu.Lock() // so that applySnapshot cannot change the intentions meanwhile
 	defer in.mu.Unlock()
 	if err := in.authorizeLocked(client); err != nil {
 		return in.settings, err
 	}
 	if limit := in.settings.maxConnections; limit > 0 && in.activeConns >= limit {
-		if in.problemsLogged.shouldLog(problemLimit) {
+		if in.problemsLogged.recordIfNew(problemLimit) {
 			in.log.Warn("refused a connection, because max_inbound_connections are open", "client", client.String(), "limit", limit)
 		}
 		return in.settings, errors.New("too many connections")
@@ -242,7 +242,7 @@ func (in *inbound) dialApplication(s settings) (net.Conn, error) {
 	case err == nil && in.problemsLogged[problem]:
 		delete(in.problemsLogged, problem)
 		in.log.Info("the application accepts connections again", logging.KeyAddress, s.application.addr)
-	case err != nil && in.problemsLogged.shouldLog(problem):
+	case err != nil && in.problemsLogged.recordIfNew(problem):
 		in.log.Warn("the application does not accept connections", logging.KeyAddress, s.application.addr, logging.KeyError, err)
 	}
 	if err != nil {

@@ -10,10 +10,10 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/logging"
 )
 
-// buildIngressServers returns an ingress gateway's servers, each of which forwards external clients to one service. It
+// buildIngressHandlers returns an ingress gateway's servers, each of which forwards external clients to one service. It
 // logs once why any other port stays closed.
-func (p *Proxy) buildIngressServers(cfg settings, s *proxycfg.Snapshot) map[address]server {
-	wanted, closed := map[address]server{}, map[int]string{}
+func (p *Proxy) buildIngressHandlers(cfg settings, s *proxycfg.Snapshot) map[address]connHandler {
+	wanted, closed := map[address]connHandler{}, map[int]string{}
 	for _, l := range s.Gateway.Listeners {
 		clients, err := ingressTLSConfig(s, l)
 		if l.Protocol != "tcp" {

@@ -123,7 +123,7 @@ func TestUnfinishedHandshakesWithoutFiles(t *testing.T) {
 	l := localListener(t)
 	p := New(Config{})
 	client, server := tcpPair(t, l)
-	p.handshakes.add(server)
+	p.handshakes.addEvictingOldest(server)
 	_ = p.acceptLoop(t.Context(), exhaustedListener{l, func() bool { // returns when a descriptor is free
 		p.handshakes.mu.Lock()
 		defer p.handshakes.mu.Unlock()

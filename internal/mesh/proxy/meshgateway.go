@@ -70,12 +70,12 @@ func (g *meshGateway) handleConn(s *session) error {
 	g.mu.Lock()
 	timeout := g.settings.handshakeTimeout
 	g.mu.Unlock()
-	defer g.p.handshakes.remove(g.p.handshakes.add(s.accepted)) // until an instance has accepted the connection
+	defer g.p.handshakes.remove(g.p.handshakes.addEvictingOldest(s.accepted)) // until an instance has accepted the connection
 	name, hello, err := readServerName(s.accepted, timeout)
 	if err != nil {
 		return err
 	}
-	untrack, err := g.trackClientHello(hello)
+	untrack, err := g.trackHelloRejectingLoops(hello)
 	if err != nil {
 		g.logRejectionOnce(name, err)
 		return err
@@ -92,7 +92,7 @@ func (g *meshGateway) handleConn(s *session) error {
 		return err
 	}
 	_, localDC := g.gateway.Get().EndpointsBySNI[name]
-	for _, i := range shuffleByWeight(instances, upstreamTarget{timeout: gatewayDialTimeout}) {
+	for _, i := range usableInstancesByWeight(instances, upstreamTarget{timeout: gatewayDialTimeout}) {
 		to, dialErr := newGatewayDialer(s.accepted.LocalAddr(), localDC, i.timeout).DialContext(g.p.dialCtx, "tcp", i.address)
 		if dialErr != nil {
 			if err = dialErr; relay.PeerClosed(s.accepted) {
@@ -126,17 +126,17 @@ func (g *meshGateway) handleConn(s *session) error {
 // newGatewayDialer returns the dialer for a client that connected to listenAddr. Other datacenters and peers choose
 // their gateways' addresses, and a remote client must not be able to use them to reach ports that are open only on this
 // host.
-func newGatewayDialer(listenAddr net.Addr, localDC bool, timeout time.Duration) *net.Dialer {
+func newGatewayDialer(listenAddr net.Addr, targetInLocalDC bool, timeout time.Duration) *net.Dialer {
 	d := &net.Dialer{Timeout: timeout}
-	if !localDC && !isLocalAddress(listenAddr.String()) {
-		d.Control = rejectLocalAddress
+	if !targetInLocalDC && !isHostLocalAddress(listenAddr.String()) {
+		d.Control = rejectHostLocalAddress
 	}
 	return d
 }
 
-// rejectLocalAddress is a net.Dialer.Control function that blocks loopback, link-local and unspecified addresses.
-func rejectLocalAddress(_, address string, _ syscall.RawConn) error {
-	if isLocalAddress(address) {
+// rejectHostLocalAddress is a net.Dialer.Control function that blocks loopback, link-local and unspecified addresses.
+func rejectHostLocalAddress(_, address string, _ syscall.RawConn) error {
+	if isHostLocalAddress(address) {
 		return errLocalAddress
 	}
 	return nil
@@ -144,8 +144,8 @@ func rejectLocalAddress(_, address string, _ syscall.RawConn) error {
 
 var errLocalAddress = errors.New("the gateway there has an address that is only valid on its own machine: set its tagged address wan")
 
-// isLocalAddress reports whether a host:port address is loopback, link-local or unspecified.
-func isLocalAddress(address string) bool {
+// isHostLocalAddress reports whether a host:port address is loopback, link-local or unspecified.
+func isHostLocalAddress(address string) bool {
 	at, err := netip.ParseAddrPort(address)
 	ip := at.Addr().Unmap()
 	return err == nil && (ip.IsLoopback() || ip.IsLinkLocalUnicast() || ip.IsUnspecified())
@@ -156,10 +156,10 @@ const randomEnd = 5 + 4 + 2 + 32
 
 var errConnectionLoop = errors.New("the connection has returned to this gateway: another cluster, or a load balancer, leads connections for its own services here")
 
-// trackClientHello registers a connection by its ClientHello. It fails if the gateway is already forwarding the same
+// trackHelloRejectingLoops registers a connection by its ClientHello. It fails if the gateway is already forwarding the same
 // connection: peers choose the addresses that the gateway forwards to, and a loop would let one client exhaust the file
 // descriptors. The caller must call untrack.
-func (g *meshGateway) trackClientHello(hello []byte) (untrack func(), err error) {
+func (g *meshGateway) trackHelloRejectingLoops(hello []byte) (untrack func(), err error) {
 	first := string(hello[:min(len(hello), randomEnd)])
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -178,29 +178,29 @@ func (g *meshGateway) trackClientHello(hello []byte) (untrack func(), err error)
 }
 
 // logRejectionOnce logs why connections for a server name are rejected, once per configuration.
-func (g *meshGateway) logRejectionOnce(name string, reason error) {
+func (g *meshGateway) logRejectionOnce(serverName string, reason error) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	if g.problemsLogged.shouldLog(name) {
-		g.p.c.Logger.Warn("closed a connection to a service", "server_name", name, logging.KeyReason, reason)
+	if g.problemsLogged.recordIfNew(serverName) {
+		g.p.c.Logger.Warn("closed a connection to a service", "server_name", serverName, logging.KeyReason, reason)
 	}
 }
 
 // awaitEndpoints returns the instances for a server name, waiting for them on first use.
-func (g *meshGateway) awaitEndpoints(name string) (*proxycfg.Endpoints, error) {
+func (g *meshGateway) awaitEndpoints(serverName string) (*proxycfg.Endpoints, error) {
 	deadline := time.NewTimer(discoveryTimeout)
 	defer deadline.Stop()
 	for {
 		gateway, changed := g.gateway.Watch()
-		to, known := gateway.EndpointsForSNI(name)
+		to, known := gateway.EndpointsForSNI(serverName)
 		switch {
 		case !known:
 			return nil, errors.New("the gateway knows no such service")
 		case to != nil:
 			return to, nil
 		}
-		if _, localDC := gateway.EndpointsBySNI[name]; localDC { // clients choose the prefix of wildcard names, and every requested name is remembered
-			g.p.c.RequestService(name)
+		if _, localDC := gateway.EndpointsBySNI[serverName]; localDC { // clients choose the prefix of wildcard names, and every requested name is remembered
+			g.p.c.RequestService(serverName)
 		}
 		select {
 		case <-changed:

@@ -71,8 +71,8 @@ func (o *outbound) setDownstreamTLS(config *tls.Config) {
 	o.downstreamTLS = config
 }
 
-// hasEndpoints reports whether any target's instances have been fetched.
-func (o *outbound) hasEndpoints() bool {
+// endpointsFetched reports whether any target's instances have been fetched.
+func (o *outbound) endpointsFetched() bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	return len(o.upstream.Endpoints) > 0
@@ -129,7 +129,7 @@ func (o *outbound) acquireConnSlot() bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	if limit, limited := o.upstream.MaxConnections(); limited && o.activeConns >= limit {
-		if o.problemsLogged.shouldLog(problemLimit) {
+		if o.problemsLogged.recordIfNew(problemLimit) {
 			o.log.Warn("closed a connection to an upstream, because its max_connections are open", "limit", limit)
 		}
 		return false
@@ -158,7 +158,7 @@ func (o *outbound) dialAndRelay(s *session, from *relay.Conn, onDone func()) boo
 		o.logProblemOnce(err.Error())
 		return false
 	}
-	candidates, handshakeTimeout := o.orderedCandidates()
+	candidates, handshakeTimeout := o.instancesInDialOrder()
 	for _, i := range candidates {
 		to, err := o.dialInstance(s, i, tlsConfig(i.identity), handshakeTimeout)
 		o.recordDialResult(i, err)
@@ -179,8 +179,8 @@ func (o *outbound) dialAndRelay(s *session, from *relay.Conn, onDone func()) boo
 	return false
 }
 
-// candidate is an instance to try for a connection.
-type candidate struct {
+// dialCandidate is an instance to try for a connection.
+type dialCandidate struct {
 	address  string
 	identity upstreamIdentity
 	timeout  time.Duration
@@ -188,20 +188,20 @@ type candidate struct {
 	agentDown bool
 }
 
-// orderedCandidates returns the instances in dial order: the primary target before its failover targets, and weighted
+// instancesInDialOrder returns the instances in dial order: the primary target before its failover targets, and weighted
 // random order within a target. Recently failed instances come next, then those whose agent is unreachable, unless they
 // also failed recently. It also returns the TLS handshake timeout.
-func (o *outbound) orderedCandidates() ([]candidate, time.Duration) {
+func (o *outbound) instancesInDialOrder() ([]dialCandidate, time.Duration) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	now := time.Now()
-	targets, err := failoverTargets(o.upstream)
-	var all []candidate
+	targets, err := primaryAndFailoverTargets(o.upstream)
+	var all []dialCandidate
 	for _, t := range targets {
-		all = append(all, shuffleByWeight(o.upstream.DialEndpoints(t.id), t)...)
+		all = append(all, usableInstancesByWeight(o.upstream.DialEndpoints(t.id), t)...)
 	}
 	// Such an instance's whole host may be down. Not every connection should have to wait for it.
-	all = slices.DeleteFunc(all, func(c candidate) bool { return c.agentDown && o.failedRecently(c, now) })
+	all = slices.DeleteFunc(all, func(c dialCandidate) bool { return c.agentDown && o.failedRecently(c, now) })
 	if len(all) == 0 {
 		problem := "no instance of the service is healthy"
 		if err = cmp.Or(err, o.upstream.Err); err != nil {
@@ -210,32 +210,32 @@ func (o *outbound) orderedCandidates() ([]candidate, time.Duration) {
 		o.logProblemOnce(problem)
 		return nil, 0
 	}
-	slices.SortStableFunc(all, func(a, b candidate) int {
-		return cmp.Compare(a.dialPriority(o.failedRecently(a, now)), b.dialPriority(o.failedRecently(b, now)))
+	slices.SortStableFunc(all, func(a, b dialCandidate) int {
+		return cmp.Compare(a.dialOrderRank(o.failedRecently(a, now)), b.dialOrderRank(o.failedRecently(b, now)))
 	})
 	return all, o.handshakeTimeout
 }
 
 // logProblemOnce logs why a connection was closed. The caller must hold mu.
 func (o *outbound) logProblemOnce(problem string) {
-	if o.problemsLogged.shouldLog(problem) {
+	if o.problemsLogged.recordIfNew(problem) {
 		o.log.Warn("closed a connection to an upstream", logging.KeyReason, problem)
 	}
 }
 
-// dialPriority returns a higher number for an instance that is tried later.
-func (c candidate) dialPriority(failed bool) int {
+// dialOrderRank returns a higher number for an instance that is tried later.
+func (c dialCandidate) dialOrderRank(failedRecently bool) int {
 	switch {
 	case c.agentDown:
 		return 2
-	case failed:
+	case failedRecently:
 		return 1
 	default:
 		return 0
 	}
 }
 
-func (o *outbound) failedRecently(c candidate, now time.Time) bool {
+func (o *outbound) failedRecently(c dialCandidate, now time.Time) bool {
 	at, exists := o.failedAt[c.address]
 	return exists && now.Sub(at) < failureCooldown
 }
@@ -247,8 +247,8 @@ type upstreamTarget struct {
 	timeout                    time.Duration
 }
 
-// failoverTargets returns an upstream's targets in failover order, primary first.
-func failoverTargets(u *proxycfg.Upstream) ([]upstreamTarget, error) {
+// primaryAndFailoverTargets returns an upstream's targets in failover order, primary first.
+func primaryAndFailoverTargets(u *proxycfg.Upstream) ([]upstreamTarget, error) {
 	if u.Chain == nil {
 		return []upstreamTarget{{timeout: defaultConnectTimeout}}, nil // a prepared query
 	}
@@ -270,14 +270,14 @@ func failoverTargets(u *proxycfg.Upstream) ([]upstreamTarget, error) {
 	return all, nil
 }
 
-// shuffleByWeight returns a target's healthy instances, followed by those whose agent is unreachable, each group in
+// usableInstancesByWeight returns a target's healthy instances, followed by those whose agent is unreachable, each group in
 // weighted random order.
-func shuffleByWeight(e *proxycfg.Endpoints, r upstreamTarget) []candidate {
+func usableInstancesByWeight(e *proxycfg.Endpoints, r upstreamTarget) []dialCandidate {
 	if e == nil {
 		return nil
 	}
 	type weighted struct {
-		candidate
+		dialCandidate
 		key float64
 	}
 	var all []weighted
@@ -290,20 +290,20 @@ func shuffleByWeight(e *proxycfg.Endpoints, r upstreamTarget) []candidate {
 			// Sorting by exponential random numbers with the weight as rate is equivalent to weighted sampling without
 			// replacement.
 			all = append(all, weighted{
-				candidate{tcpAddress(instance.Address, instance.Port).addr, to, r.timeout, instance.AgentDown},
+				dialCandidate{tcpAddress(instance.Address, instance.Port).addr, to, r.timeout, instance.AgentDown},
 				rand.ExpFloat64() / float64(instance.Weight),
 			})
 		}
 	}
 	slices.SortFunc(all, func(a, b weighted) int {
 		if a.agentDown != b.agentDown {
-			return cmp.Compare(a.dialPriority(false), b.dialPriority(false))
+			return cmp.Compare(a.dialOrderRank(false), b.dialOrderRank(false))
 		}
 		return cmp.Compare(a.key, b.key)
 	})
-	sorted := make([]candidate, len(all))
+	sorted := make([]dialCandidate, len(all))
 	for i := range all {
-		sorted[i] = all[i].candidate
+		sorted[i] = all[i].dialCandidate
 	}
 	return sorted
 }
@@ -321,10 +321,10 @@ func (o *outbound) tlsConfigFunc() (func(upstreamIdentity) *tls.Config, error) {
 }
 
 // dialInstance connects to an instance, in plaintext if tlsConfig is nil.
-func (o *outbound) dialInstance(s *session, i candidate, tlsConfig *tls.Config, handshakeTimeout time.Duration) (*relay.Conn, error) {
+func (o *outbound) dialInstance(s *session, i dialCandidate, tlsConfig *tls.Config, handshakeTimeout time.Duration) (*relay.Conn, error) {
 	d := net.Dialer{Timeout: i.timeout}
 	if _, err := netip.ParseAddrPort(i.address); err != nil && i.identity.peerName != "" {
-		d.Control = rejectLocalAddress // the servers validate addresses, but a peer controls what its hostnames resolve to
+		d.Control = rejectHostLocalAddress // the servers validate addresses, but a peer controls what its hostnames resolve to
 	}
 	c, err := d.DialContext(o.p.dialCtx, "tcp", i.address)
 	if err != nil {
@@ -345,7 +345,7 @@ func (o *outbound) dialInstance(s *session, i candidate, tlsConfig *tls.Config, 
 	return to, nil
 }
 
-func (o *outbound) recordDialResult(i candidate, err error) {
+func (o *outbound) recordDialResult(i dialCandidate, err error) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	_, failed := o.failedAt[i.address]
@@ -368,7 +368,7 @@ func (o *outbound) logTLSRejection(err error) {
 	}
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	if !o.problemsLogged.shouldLog("refused") {
+	if !o.problemsLogged.recordIfNew("refused") {
 		return
 	}
 	if o.link != nil {

@@ -15,8 +15,8 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/netutil"
 )
 
-// server handles a listener's connections.
-type server interface {
+// connHandler handles a listener's connections.
+type connHandler interface {
 	// String returns the name of the service for log lines.
 	String() string
 	// serve runs until ctx is done or the listener fails, and closes the listener.
@@ -31,14 +31,14 @@ type portSet struct {
 
 // port is a listener that is reopened after errors.
 type port struct {
-	server server
+	server connHandler
 	stop   context.CancelFunc
 	done   chan struct{}
 }
 
 // reconcile opens and closes listeners so that exactly those in wanted are open. A listener with the same address and
 // server stays open.
-func (p *portSet) reconcile(ctx context.Context, wanted map[address]server) {
+func (p *portSet) reconcile(ctx context.Context, wanted map[address]connHandler) {
 	var closed []*port
 	for a, o := range p.open {
 		if wanted[a] != o.server {
@@ -76,7 +76,7 @@ const (
 )
 
 // serveWithRetry serves an address until ctx is done.
-func (p *portSet) serveWithRetry(ctx context.Context, a address, s server) {
+func (p *portSet) serveWithRetry(ctx context.Context, a address, s connHandler) {
 	retry := backoff.New(minListenBackoff, maxListenBackoff)
 	last := ""
 	for ctx.Err() == nil {
@@ -138,7 +138,7 @@ func (p *Proxy) acceptLoop(ctx context.Context, l net.Listener, handle func(net.
 				p.c.Logger.Error("cannot accept a connection; will retry", logging.KeyAddress, l.Addr(), logging.KeyError, err)
 				failing = true
 			}
-			if !p.handshakes.resetOldest() { // the process may have no free file descriptors
+			if !p.handshakes.closeOldestConn() { // the process may have no free file descriptors
 				_ = retry.Wait(ctx)
 			}
 		}

@@ -131,7 +131,7 @@ func (p *Proxy) Run(ctx context.Context) error {
 	case <-drained.C:
 	}
 	p.cancelDials()
-	p.resetSessions(func(*session) bool { return true })
+	p.abortSessions(func(*session) bool { return true })
 	<-done
 	return nil
 }
@@ -166,7 +166,7 @@ func (p *Proxy) applySnapshot(ctx context.Context, s *proxycfg.Snapshot) {
 		p.ports.reconcile(ctx, nil)
 		p.c.Logger.Warn("the proxy accepts no connections", logging.KeyReason, problem)
 		// New intentions could no longer close inbound connections. Outbound ones are checked by the upstream's proxy.
-		p.resetSessions(func(s *session) bool { return s.in != nil })
+		p.abortSessions(func(s *session) bool { return s.in != nil })
 		return
 	}
 	p.warnAboutEnvoySettings(s.Registration)
@@ -174,36 +174,36 @@ func (p *Proxy) applySnapshot(ctx context.Context, s *proxycfg.Snapshot) {
 	switch s.Registration.Kind {
 	case api.KindMeshGateway:
 		p.meshGateway.applySnapshot(s)
-		p.updateListeners(ctx, p.gatewayServersByAddress(s.Registration, p.meshGateway))
+		p.updateListeners(ctx, p.mapListenAddressesTo(s.Registration, p.meshGateway))
 	case api.KindTerminatingGateway:
 		p.terminating.applySnapshot(cfg, s)
-		p.updateListeners(ctx, p.gatewayServersByAddress(s.Registration, p.terminating))
+		p.updateListeners(ctx, p.mapListenAddressesTo(s.Registration, p.terminating))
 	case api.KindIngressGateway:
-		p.identity.Store(p.identity.Load().updatedFor(s, p.inbound.authorizeClient))
-		p.updateListeners(ctx, p.buildIngressServers(cfg, s))
+		p.identity.Store(p.identity.Load().rebuiltIfChanged(s, p.inbound.authorizeClient))
+		p.updateListeners(ctx, p.buildIngressHandlers(cfg, s))
 	default:
-		p.identity.Store(p.identity.Load().updatedFor(s, p.inbound.authorizeClient))
+		p.identity.Store(p.identity.Load().rebuiltIfChanged(s, p.inbound.authorizeClient))
 		p.inbound.applySnapshot(cfg, s)
-		p.updateListeners(ctx, p.buildSidecarServers(cfg, s))
+		p.updateListeners(ctx, p.buildSidecarHandlers(cfg, s))
 	}
 }
 
-// gatewayServersByAddress maps each listen address of a mesh or terminating gateway to the same server.
-func (p *Proxy) gatewayServersByAddress(r *proxycfg.Registration, to server) map[address]server {
+// mapListenAddressesTo maps each listen address of a mesh or terminating gateway to the same server.
+func (p *Proxy) mapListenAddressesTo(r *proxycfg.Registration, handler connHandler) map[address]connHandler {
 	all, invalid := r.ListenAddresses()
 	if len(invalid) > 0 {
 		p.c.Logger.Error("settings in proxy.config are invalid; ignoring them", "proxy", r.ID, "settings", strings.Join(invalid, ", "))
 	}
-	wanted := map[address]server{}
+	wanted := map[address]connHandler{}
 	for _, a := range all {
-		wanted[tcpAddress(a.Host, a.Port)] = to
+		wanted[tcpAddress(a.Host, a.Port)] = handler
 	}
 	return wanted
 }
 
-// buildSidecarServers returns a sidecar's servers by listen address.
-func (p *Proxy) buildSidecarServers(cfg settings, s *proxycfg.Snapshot) map[address]server {
-	wanted, names := map[address]server{}, map[address]string{}
+// buildSidecarHandlers returns a sidecar's servers by listen address.
+func (p *Proxy) buildSidecarHandlers(cfg settings, s *proxycfg.Snapshot) map[address]connHandler {
+	wanted, names := map[address]connHandler{}, map[address]string{}
 	free := func(a address, name string) bool {
 		if other, exists := names[a]; exists {
 			p.c.Logger.Error("two parts of the proxy have the same address; change one of them", logging.KeyAddress, a.addr, "first", other, "second", name)
@@ -215,19 +215,19 @@ func (p *Proxy) buildSidecarServers(cfg settings, s *proxycfg.Snapshot) map[addr
 	if cfg.address.addr != "" && free(cfg.address, p.inbound.String()) {
 		wanted[cfg.address] = p.inbound
 	}
-	for a, paths := range exposedPaths(s, cfg) {
+	for a, paths := range exposedPathsByListener(s, cfg) {
 		if free(a, exposedName) {
 			e := getOrCreate(p.exposed, a, func() *exposedServer { return &exposedServer{log: p.c.Logger, requestTimeout: requestTimeout} })
 			e.paths.Store(&paths)
 			wanted[a] = e
 		}
 	}
-	if a, ok := transparentAddress(s.Registration); ok && free(a, p.transparent.String()) {
+	if a, ok := transparentListenAddress(s.Registration); ok && free(a, p.transparent.String()) {
 		p.transparent.applySnapshot(s, cfg.handshakeTimeout)
 		wanted[a] = p.transparent
 	}
 	for _, u := range s.Upstreams {
-		if a, ok := upstreamAddress(u); ok && free(a, u.DestinationName) {
+		if a, ok := upstreamListenAddress(u); ok && free(a, u.DestinationName) {
 			o := getOrCreate(p.outbounds, a, func() *outbound { return &outbound{p: p} })
 			o.setUpstream(u, cfg.handshakeTimeout)
 			wanted[a] = o
@@ -239,7 +239,7 @@ func (p *Proxy) buildSidecarServers(cfg settings, s *proxycfg.Snapshot) map[addr
 }
 
 // updateListeners opens the wanted listeners and closes all others.
-func (p *Proxy) updateListeners(ctx context.Context, wanted map[address]server) {
+func (p *Proxy) updateListeners(ctx context.Context, wanted map[address]connHandler) {
 	p.ports.reconcile(ctx, wanted)
 	p.c.Logger.Debug("the proxy uses a new configuration")
 }
@@ -254,7 +254,7 @@ func getOrCreate[T any](all map[address]T, a address, create func() T) T {
 	return v
 }
 
-func deleteUnwanted[T any](all map[address]T, wanted map[address]server) {
+func deleteUnwanted[T any](all map[address]T, wanted map[address]connHandler) {
 	for a := range all {
 		if _, used := wanted[a]; !used {
 			delete(all, a)
@@ -299,8 +299,8 @@ func (p *Proxy) attachDialedConn(s *session, c net.Conn) bool {
 	return !s.closed
 }
 
-// resetSessions resets the sessions for which match returns true.
-func (p *Proxy) resetSessions(match func(*session) bool) {
+// abortSessions resets the sessions for which match returns true.
+func (p *Proxy) abortSessions(match func(*session) bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for s := range p.sessions {

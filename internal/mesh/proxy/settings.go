@@ -109,8 +109,8 @@ func (n numericConfig) intOrDefault(name string, fallback int) int {
 	return cmp.Or(number, fallback)
 }
 
-// upstreamAddress returns where the application connects to an upstream, if it has such an address.
-func upstreamAddress(u *proxycfg.Upstream) (address, bool) {
+// upstreamListenAddress returns where the application connects to an upstream, if it has such an address.
+func upstreamListenAddress(u *proxycfg.Upstream) (address, bool) {
 	if u.LocalBindSocketPath != "" {
 		mode, _ := strconv.ParseUint(u.LocalBindSocketMode, 8, 32) // validated at registration
 		return address{network: "unix", addr: u.LocalBindSocketPath, mode: os.FileMode(mode) & os.ModePerm}, true
@@ -122,8 +122,8 @@ func upstreamAddress(u *proxycfg.Upstream) (address, bool) {
 // configuration changes.
 type loggedProblems map[string]bool
 
-// shouldLog records a problem and reports whether to log it.
-func (r loggedProblems) shouldLog(problem string) bool {
+// recordIfNew records a problem and reports whether to log it.
+func (r loggedProblems) recordIfNew(problem string) bool {
 	if r[problem] || len(r) >= maxLoggedProblems {
 		return false
 	}

@@ -57,7 +57,7 @@ func (g *terminatingGateway) applySnapshot(cfg settings, s *proxycfg.Snapshot) {
 		}
 		as := sidecarSnapshotFor(s, from.Link.Name, from)
 		o.in.applySnapshot(cfg, as)
-		if i := o.identity.updatedFor(as, o.in.authorizeClient); i != o.identity {
+		if i := o.identity.rebuiltIfChanged(as, o.in.authorizeClient); i != o.identity {
 			i.server.SessionTicketsDisabled = true // crypto/tls has no ticket keys here that outlive the connection
 			o.identity = i
 		}
@@ -93,7 +93,7 @@ func sidecarSnapshotFor(s *proxycfg.Snapshot, service string, svc *proxycfg.Gate
 
 // serve implements server.
 func (g *terminatingGateway) serve(ctx context.Context, l net.Listener) error {
-	return g.p.acceptTLS(ctx, l, g.handleConn)
+	return g.p.acceptSessions(ctx, l, g.handleConn)
 }
 
 // handleConn forwards an accepted connection to the service named by its SNI.
@@ -124,7 +124,7 @@ func (g *terminatingGateway) serviceByServerName(name string) (externalService, 
 	if exists {
 		return o, nil
 	}
-	if g.problemsLogged.shouldLog(name) {
+	if g.problemsLogged.recordIfNew(name) {
 		g.p.c.Logger.Warn("refused a connection, because the gateway does not lead to the service that the client names", "server_name", name)
 	}
 	return externalService{}, errors.New("the gateway knows no service with the server name " + name)

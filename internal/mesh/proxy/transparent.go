@@ -38,8 +38,8 @@ type flow struct{ from, to string }
 // errRedirectLoop rejects a connection that the proxy dialed itself, which would otherwise loop forever.
 var errRedirectLoop = errors.New("the kernel redirects the proxy's own connections to this destination, which is not a service that may be called")
 
-// transparentAddress returns where a transparent proxy accepts connections, if r is one.
-func transparentAddress(r *proxycfg.Registration) (address, bool) {
+// transparentListenAddress returns where a transparent proxy accepts connections, if r is one.
+func transparentListenAddress(r *proxycfg.Registration) (address, bool) {
 	if r.Proxy.Mode != api.ProxyModeTransparent {
 		return address{}, false
 	}
@@ -102,11 +102,11 @@ func (t *transparentServer) handleConn(s *session) error {
 		}
 		return nil
 	}
-	return t.forwardDirectly(s, to.String())
+	return t.forwardOutsideMesh(s, to.String())
 }
 
-// forwardDirectly forwards a connection to a destination outside the mesh.
-func (t *transparentServer) forwardDirectly(s *session, to string) error {
+// forwardOutsideMesh forwards a connection to a destination outside the mesh.
+func (t *transparentServer) forwardOutsideMesh(s *session, to string) error {
 	// If the kernel also redirects the dialed connection, it has the same flow as an accepted one. Either side can be
 	// first.
 	accepted := flow{s.accepted.RemoteAddr().String(), to}
@@ -154,7 +154,7 @@ func (t *transparentServer) awaitUpstream(to netip.Addr) (*outbound, error) {
 		onlyMesh := t.snapshot.Mesh != nil && t.snapshot.Mesh.TransparentProxy.MeshDestinationsOnly
 		t.mu.Unlock()
 		switch {
-		case o != nil && o.hasEndpoints():
+		case o != nil && o.endpointsFetched():
 			return o, nil
 		case service == "" && onlyMesh:
 			return nil, errors.New("the destination is outside the mesh, and MeshDestinationsOnly is set")

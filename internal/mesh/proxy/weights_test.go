@@ -14,7 +14,7 @@ func TestInstancesAreChosenByWeight(t *testing.T) {
 	const draws = 20000
 	first := map[string]int{}
 	for range draws {
-		all := shuffleByWeight(e, upstreamTarget{})
+		all := usableInstancesByWeight(e, upstreamTarget{})
 		if len(all) != 3 || all[2].address != "d:0" {
 			t.Fatalf("instances %v, want the 2 healthy ones before that with a lost agent", all)
 		}

@@ -14,17 +14,17 @@ var denyAll = &intention.Rules{}
 // closedGateway is a gateway without ports and services. It is never modified.
 var closedGateway = &Gateway{}
 
-// checkExtensions returns an error if a proxy of this kind requires one of the Envoy extensions. New ones are rejected
+// rejectRequiredExtensions returns an error if a proxy of this kind requires one of the Envoy extensions. New ones are rejected
 // on write, but earlier versions stored them.
-func checkExtensions(kind string, all []entry.EnvoyExtension) error {
-	for _, x := range all {
+func rejectRequiredExtensions(proxyKind string, extensions []entry.EnvoyExtension) error {
+	for _, x := range extensions {
 		target := x.ProxyType()
 		switch target {
 		case api.KindIngressGateway, api.KindTerminatingGateway, api.KindMeshGateway, api.KindAPIGateway:
 		default:
 			target = api.KindConnectProxy
 		}
-		if x.Required && target == kind {
+		if x.Required && target == proxyKind {
 			return fmt.Errorf("all traffic is denied, because ctl does not apply the required Envoy extension %s: "+
 				"remove it from service-defaults, proxy-defaults or the registration", x.Name)
 		}

@@ -20,9 +20,9 @@ func (w *Watcher) addGateway(ctx context.Context, s, old *Snapshot) error {
 	b := &gatewayBuilder{w: w, s: s, g: &Gateway{}}
 	switch s.Registration.Kind {
 	case api.KindIngressGateway, api.KindTerminatingGateway, api.KindAPIGateway:
-		b.g.Entry = b.getConfigEntry(ctx, s.Registration.Kind, s.Registration.Service)
+		b.g.Entry = b.watchConfigEntry(ctx, s.Registration.Kind, s.Registration.Service)
 	case api.KindMeshGateway:
-		b.addMeshRoutes(ctx)
+		b.addMeshGatewayRoutes(ctx)
 	default:
 		return nil
 	}
@@ -54,27 +54,27 @@ type gatewayBuilder struct {
 	err        error
 }
 
-// getGatewayInput returns an object and records it as an input of the gateway.
-func getGatewayInput[T any](ctx context.Context, b *gatewayBuilder, k objectKey) *T {
-	value, err := watchObject[T](ctx, b.w, k)
+// watchGatewayInput returns an object and records it as an input of the gateway.
+func watchGatewayInput[T any](ctx context.Context, b *gatewayBuilder, k objectKey) *T {
+	value, err := watchAndGetLatest[T](ctx, b.w, k)
 	b.err = cmp.Or(b.err, err)
 	b.incomplete = b.incomplete || value == nil
 	b.g.inputs = append(b.g.inputs, value)
 	return value
 }
 
-// getConfigEntry returns a config entry, or nil.
-func (b *gatewayBuilder) getConfigEntry(ctx context.Context, kind, name string) entry.Entry {
-	c := getGatewayInput[optionalEntry](ctx, b, objectKey{kind: kindConfigEntry, name: kind + "/" + name})
+// watchConfigEntry returns a config entry, or nil.
+func (b *gatewayBuilder) watchConfigEntry(ctx context.Context, kind, name string) entry.Entry {
+	c := watchGatewayInput[optionalEntry](ctx, b, objectKey{kind: kindConfigEntry, name: kind + "/" + name})
 	if c == nil {
 		return nil
 	}
 	return c.entry
 }
 
-// getLinkedServices returns the services behind a gateway, with wildcards expanded.
-func (b *gatewayBuilder) getLinkedServices(ctx context.Context) []linkedService {
-	l := getGatewayInput[gatewayServices](ctx, b, objectKey{kind: kindGatewayServices, name: b.s.Registration.Service})
+// watchLinkedServices returns the services behind a gateway, with wildcards expanded.
+func (b *gatewayBuilder) watchLinkedServices(ctx context.Context) []linkedService {
+	l := watchGatewayInput[gatewayServices](ctx, b, objectKey{kind: kindGatewayServices, name: b.s.Registration.Service})
 	if l == nil {
 		return nil
 	}
@@ -97,7 +97,7 @@ func (b *gatewayBuilder) addUpstream(ctx context.Context, l *GatewayListener, se
 }
 
 func (b *gatewayBuilder) addIngressListeners(ctx context.Context, e *entry.IngressGateway) {
-	services := b.getLinkedServices(ctx)
+	services := b.watchLinkedServices(ctx)
 	for i := range e.Listeners {
 		from := &e.Listeners[i]
 		l := &GatewayListener{
@@ -157,7 +157,7 @@ func (b *gatewayBuilder) addTerminatingServices(ctx context.Context, e *entry.Te
 	for _, s := range e.Services {
 		rewrites[strings.ToLower(s.Name)] = !s.DisableAutoHostRewrite
 	}
-	for _, l := range b.getLinkedServices(ctx) {
+	for _, l := range b.watchLinkedServices(ctx) {
 		name := l.Service.Name
 		rewrite, named := rewrites[strings.ToLower(name)]
 		if !named {
@@ -167,16 +167,16 @@ func (b *gatewayBuilder) addTerminatingServices(ctx context.Context, e *entry.Te
 			Name: name, CAFile: l.CAFile, CertFile: l.CertFile, KeyFile: l.KeyFile, SNI: l.SNI, DisableAutoHostRewrite: !rewrite,
 		}}
 		var errs [4]error
-		s.Leaf, errs[0] = watchObject[Leaf](ctx, b.w, objectKey{kind: kindLeaf, name: name})
-		s.Rules, errs[1] = watchObject[intention.Rules](ctx, b.w, objectKey{kind: kindIntentions, name: name})
-		s.Peers, _ = watchObject[Peers](ctx, b.w, objectKey{kind: kindPeers, name: name}) // without them, only local services are allowed to connect
-		s.Endpoints, _ = watchObject[Endpoints](ctx, b.w, objectKey{kind: kindInstances, name: name, nonMesh: true})
+		s.Leaf, errs[0] = watchAndGetLatest[Leaf](ctx, b.w, objectKey{kind: kindLeaf, name: name})
+		s.Rules, errs[1] = watchAndGetLatest[intention.Rules](ctx, b.w, objectKey{kind: kindIntentions, name: name})
+		s.Peers, _ = watchAndGetLatest[Peers](ctx, b.w, objectKey{kind: kindPeers, name: name}) // without them, only local services are allowed to connect
+		s.Endpoints, _ = watchAndGetLatest[Endpoints](ctx, b.w, objectKey{kind: kindInstances, name: name, nonMesh: true})
 		var (
 			chain    *discochain.Chain
 			defaults *optionalEntry
 		)
-		chain, errs[2] = watchObject[discochain.Chain](ctx, b.w, objectKey{kind: kindChain, name: name})
-		defaults, errs[3] = watchObject[optionalEntry](ctx, b.w, objectKey{kind: kindConfigEntry, name: entry.KindServiceDefaults + "/" + name})
+		chain, errs[2] = watchAndGetLatest[discochain.Chain](ctx, b.w, objectKey{kind: kindChain, name: name})
+		defaults, errs[3] = watchAndGetLatest[optionalEntry](ctx, b.w, objectKey{kind: kindConfigEntry, name: entry.KindServiceDefaults + "/" + name})
 		b.err = cmp.Or(b.err, errs[0], errs[1], errs[2], errs[3])
 		b.g.inputs = append(b.g.inputs, s.Leaf, s.Rules, s.Peers, s.Endpoints, chain, defaults)
 		if s.Leaf == nil || s.Rules == nil || chain == nil || defaults == nil {
@@ -185,7 +185,7 @@ func (b *gatewayBuilder) addTerminatingServices(ctx context.Context, e *entry.Te
 		s.Protocol = chain.Protocol
 		if e, ok := defaults.entry.(*entry.ServiceDefaults); ok {
 			s.Destination = e.Destination
-			err := cmp.Or(checkExtensions(api.KindConnectProxy, e.EnvoyExtensions), checkExtensions(api.KindTerminatingGateway, e.EnvoyExtensions))
+			err := cmp.Or(rejectRequiredExtensions(api.KindConnectProxy, e.EnvoyExtensions), rejectRequiredExtensions(api.KindTerminatingGateway, e.EnvoyExtensions))
 			if err != nil {
 				b.err, s.Rules = cmp.Or(b.err, fmt.Errorf("service %s: %w", name, err)), denyAll
 			}
@@ -195,7 +195,7 @@ func (b *gatewayBuilder) addTerminatingServices(ctx context.Context, e *entry.Te
 }
 
 func (b *gatewayBuilder) addAPIListeners(ctx context.Context, e *entry.APIGateway) {
-	bound, _ := b.getConfigEntry(ctx, entry.KindBoundAPIGateway, e.Name).(*entry.BoundAPIGateway)
+	bound, _ := b.watchConfigEntry(ctx, entry.KindBoundAPIGateway, e.Name).(*entry.BoundAPIGateway)
 	if bound == nil {
 		return
 	}
@@ -220,12 +220,12 @@ func (b *gatewayBuilder) addAPIListeners(ctx context.Context, e *entry.APIGatewa
 // bindRoutesAndCerts adds a listener's routes and certificates, and the routes' target services.
 func (b *gatewayBuilder) bindRoutesAndCerts(ctx context.Context, l *GatewayListener, bound *entry.BoundListener) {
 	for _, ref := range bound.Certificates {
-		if e := b.getConfigEntry(ctx, ref.Kind, ref.Name); e != nil {
+		if e := b.watchConfigEntry(ctx, ref.Kind, ref.Name); e != nil {
 			l.Certificates = append(l.Certificates, e)
 		}
 	}
 	for _, ref := range bound.Routes {
-		route := b.getConfigEntry(ctx, ref.Kind, ref.Name)
+		route := b.watchConfigEntry(ctx, ref.Kind, ref.Name)
 		switch e := route.(type) {
 		case *entry.TCPRoute:
 			for _, s := range e.Services {

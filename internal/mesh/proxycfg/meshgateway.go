@@ -13,13 +13,13 @@ import (
 	"github.com/ctl-sh/ctl/internal/api/entry"
 )
 
-// addMeshRoutes adds a mesh gateway's SNI routes: services in its datacenter go to their proxies, and each other
+// addMeshGatewayRoutes adds a mesh gateway's SNI routes: services in its datacenter go to their proxies, and each other
 // datacenter and peer to its gateways.
 //
 // Source: the public documentation of mesh gateways, and of target names in discovery chains.
-func (b *gatewayBuilder) addMeshRoutes(ctx context.Context) {
-	all, subsets := getGatewayInput[sortedNames](ctx, b, objectKey{kind: kindServices}), getGatewayInput[[]entry.ServiceResolver](ctx, b, objectKey{kind: kindResolvers})
-	others := getGatewayInput[sortedNames](ctx, b, objectKey{kind: kindDatacenters})
+func (b *gatewayBuilder) addMeshGatewayRoutes(ctx context.Context) {
+	all, subsets := watchGatewayInput[sortedNames](ctx, b, objectKey{kind: kindServices}), watchGatewayInput[[]entry.ServiceResolver](ctx, b, objectKey{kind: kindResolvers})
+	others := watchGatewayInput[sortedNames](ctx, b, objectKey{kind: kindDatacenters})
 	if b.incomplete || b.s.Roots == nil {
 		b.incomplete = true
 		return
@@ -30,14 +30,14 @@ func (b *gatewayBuilder) addMeshRoutes(ctx context.Context) {
 	if b.s.Peers != nil {
 		b.g.inputs = append(b.g.inputs, b.s.Peers)
 		for _, p := range b.s.Peers.ByName {
-			b.g.EndpointsBySNI[strings.ToLower("*."+p.Datacenter+".internal."+p.Roots.TrustDomain)] = b.withoutSelf(p.Gateways)
+			b.g.EndpointsBySNI[strings.ToLower("*."+p.Datacenter+".internal."+p.Roots.TrustDomain)] = b.withoutOwnEndpoints(p.Gateways)
 		}
 	}
 	for _, dc := range *others {
-		if remoteDatacenter(dc, b.s.Datacenter) != "" {
+		if emptyIfLocalDC(dc, b.s.Datacenter) != "" {
 			name := "*." + dc + domain
 			b.addSNIRoute(ctx, name, objectKey{kind: kindMeshGateways, datacenter: dc})
-			b.g.EndpointsBySNI[strings.ToLower(name)] = b.withoutSelf(b.g.EndpointsBySNI[strings.ToLower(name)])
+			b.g.EndpointsBySNI[strings.ToLower(name)] = b.withoutOwnEndpoints(b.g.EndpointsBySNI[strings.ToLower(name)])
 		}
 	}
 	if b.s.Mesh != nil && b.s.Mesh.PeersThroughGateways() {
@@ -70,7 +70,7 @@ func (b *gatewayBuilder) addMeshRoutes(ctx context.Context) {
 
 // addPeeringServerRoutes adds the SNI routes for connections between the servers of peered clusters.
 func (b *gatewayBuilder) addPeeringServerRoutes(ctx context.Context) {
-	all, err := watchObject[serverAddresses](ctx, b.w, objectKey{kind: kindPeeringServers})
+	all, err := watchAndGetLatest[serverAddresses](ctx, b.w, objectKey{kind: kindPeeringServers})
 	b.err, b.g.inputs = cmp.Or(b.err, err), append(b.g.inputs, all)
 	if all == nil {
 		return
@@ -90,22 +90,22 @@ func (b *gatewayBuilder) addPeeringServerRoutes(ctx context.Context) {
 			}
 		}
 		if name != localName {
-			name, e = "*."+strings.TrimPrefix(name, "server."), b.withoutSelf(e) // peers choose their addresses; see Gateway.EndpointsBySNI
+			name, e = "*."+strings.TrimPrefix(name, "server."), b.withoutOwnEndpoints(e) // peers choose their addresses; see Gateway.EndpointsBySNI
 		}
 		b.g.EndpointsBySNI[name] = e
 	}
 }
 
 // addSNIRoute routes connections for a server name to the instances that k selects.
-func (b *gatewayBuilder) addSNIRoute(ctx context.Context, name string, k objectKey) {
-	e, _ := watchObject[Endpoints](ctx, b.w, k)
-	b.g.EndpointsBySNI[strings.ToLower(name)] = e
+func (b *gatewayBuilder) addSNIRoute(ctx context.Context, serverName string, k objectKey) {
+	e, _ := watchAndGetLatest[Endpoints](ctx, b.w, k)
+	b.g.EndpointsBySNI[strings.ToLower(serverName)] = e
 	b.g.inputs = append(b.g.inputs, e)
 }
 
-// withoutSelf removes this gateway from e. Other gateways may advertise its address, by mistake or on purpose, which
+// withoutOwnEndpoints removes this gateway from e. Other gateways may advertise its address, by mistake or on purpose, which
 // would make connections loop.
-func (b *gatewayBuilder) withoutSelf(e *Endpoints) *Endpoints {
+func (b *gatewayBuilder) withoutOwnEndpoints(e *Endpoints) *Endpoints {
 	if e == nil {
 		return nil
 	}

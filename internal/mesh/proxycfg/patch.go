@@ -14,9 +14,9 @@ type dependency struct {
 	seen *result
 }
 
-// retainIfUnchanged reports whether the upstream was built from the latest results. If so, it marks its objects as in
+// keepWatchesIfUnchanged reports whether the upstream was built from the latest results. If so, it marks its objects as in
 // use.
-func (b *builtUpstream) retainIfUnchanged(w *Watcher) bool {
+func (b *builtUpstream) keepWatchesIfUnchanged(w *Watcher) bool {
 	for _, u := range b.deps {
 		if u.latest.Load() != u.seen {
 			return false
@@ -38,9 +38,9 @@ func (w *Watcher) enqueueChange(f *sharedWatch) {
 	w.wake()
 }
 
-// patchUpstreams rebuilds the upstreams that depend on the changed objects, in a snapshot that is otherwise still
+// tryRebuildChangedUpstreams rebuilds the upstreams that depend on the changed objects, in a snapshot that is otherwise still
 // valid. It returns false if the changes can have other effects.
-func (w *Watcher) patchUpstreams(ctx context.Context, changes []*sharedWatch) bool {
+func (w *Watcher) tryRebuildChangedUpstreams(ctx context.Context, changes []*sharedWatch) bool {
 	state := w.State.Get()
 	old := state.Snapshot
 	if old == nil || old.Gateway != nil || len(changes) == 0 || len(w.order) == 0 {
@@ -49,7 +49,7 @@ func (w *Watcher) patchUpstreams(ctx context.Context, changes []*sharedWatch) bo
 	if w.dependents == nil {
 		w.dependents = map[*sharedWatch][]int{}
 		for i, b := range w.order {
-			w.indexDependencies(i, b)
+			w.registerAsDependent(i, b)
 		}
 	}
 	var indexes []int
@@ -72,7 +72,7 @@ func (w *Watcher) patchUpstreams(ctx context.Context, changes []*sharedWatch) bo
 			}
 		}
 		if len(next.deps) > len(b.deps) {
-			w.indexDependencies(i, next)
+			w.registerAsDependent(i, next)
 		}
 		w.order[i] = next
 	}
@@ -82,18 +82,18 @@ func (w *Watcher) patchUpstreams(ctx context.Context, changes []*sharedWatch) bo
 	return true
 }
 
-// dropStaleOrder clears w.order unless the snapshot contains exactly the last update's upstreams.
-func (w *Watcher) dropStaleOrder(s *Snapshot) {
+// dropStaleUpstreamOrder clears w.order unless the snapshot contains exactly the last update's upstreams.
+func (w *Watcher) dropStaleUpstreamOrder(s *Snapshot) {
 	if s == nil || !slices.EqualFunc(s.Upstreams, w.order, func(u *Upstream, b *builtUpstream) bool { return u == b.upstream }) {
 		w.order = nil
 	}
 }
 
-// indexDependencies records which objects the upstream at a snapshot index depends on.
-func (w *Watcher) indexDependencies(index int, b *builtUpstream) {
+// registerAsDependent records which objects the upstream at a snapshot index depends on.
+func (w *Watcher) registerAsDependent(upstreamPosition int, b *builtUpstream) {
 	for _, u := range b.deps {
-		if indexes := w.dependents[u.sharedWatch]; len(indexes) == 0 || indexes[len(indexes)-1] != index {
-			w.dependents[u.sharedWatch] = append(indexes, index)
+		if indexes := w.dependents[u.sharedWatch]; len(indexes) == 0 || indexes[len(indexes)-1] != upstreamPosition {
+			w.dependents[u.sharedWatch] = append(indexes, upstreamPosition)
 		}
 	}
 }

@@ -86,15 +86,15 @@ func (w *Watcher) addUpstreams(ctx context.Context, s *Snapshot) {
 }
 
 // isLocalService reports whether the upstream is a service in the local datacenter and cluster.
-func (u *UpstreamSettings) isLocalService(datacenter string) bool {
-	return u.DestinationType != api.UpstreamTypePreparedQuery && u.DestinationPeer == "" && remoteDatacenter(u.Datacenter, datacenter) == ""
+func (u *UpstreamSettings) isLocalService(localDC string) bool {
+	return u.DestinationType != api.UpstreamTypePreparedQuery && u.DestinationPeer == "" && emptyIfLocalDC(u.Datacenter, localDC) == ""
 }
 
 // buildUpstream returns an upstream, which is shared with the last update if it has not changed.
 func (w *Watcher) buildUpstream(ctx context.Context, s *Snapshot, id upstreamID, settings *UpstreamSettings) *Upstream {
 	last := w.last[id]
 	equal := last != nil && (last.settings == settings || reflect.DeepEqual(last.settings, settings))
-	if equal && last.retainIfUnchanged(w) {
+	if equal && last.keepWatchesIfUnchanged(w) {
 		last.settings, w.upstreams[id] = settings, last
 		return last.upstream
 	}
@@ -106,33 +106,33 @@ func (w *Watcher) buildUpstream(ctx context.Context, s *Snapshot, id upstreamID,
 	switch {
 	case u.DestinationType == api.UpstreamTypePreparedQuery:
 		var e *Endpoints
-		if e, err = watchObject[Endpoints](ctx, w, objectKey{kind: kindPreparedQuery, name: u.DestinationName, datacenter: remoteDatacenter(u.Datacenter, datacenter)}); e != nil {
+		if e, err = watchAndGetLatest[Endpoints](ctx, w, objectKey{kind: kindPreparedQuery, name: u.DestinationName, datacenter: emptyIfLocalDC(u.Datacenter, datacenter)}); e != nil {
 			u.Endpoints[""] = e
 		}
 	case u.DestinationPeer == "":
-		u.Chain, err = watchObject[discochain.Chain](ctx, w, objectKey{
+		u.Chain, err = watchAndGetLatest[discochain.Chain](ctx, w, objectKey{
 			kind: kindChain, name: u.DestinationName, datacenter: u.Datacenter, overrides: u.chainOverrides(w.c.L4Only),
 		})
 	case equal:
 		u.Chain = last.upstream.Chain
 	default:
-		u.Chain = peerChain(settings, datacenter)
+		u.Chain = peerDiscoveryChain(settings, datacenter)
 	}
 	if u.Chain != nil {
-		w.addEndpoints(ctx, u, datacenter)
+		w.watchTargetEndpoints(ctx, u, datacenter)
 		if s.Virtual != nil && u.isLocalService(datacenter) {
 			u.VirtualAddresses = slices.Concat(u.Chain.AutoVirtualIPs, u.Chain.ManualVirtualIPs)
 		}
 	}
 	switch known := u.Chain != nil || len(u.Endpoints) > 0; {
-	case err != nil && (!known || isRejection(err)):
+	case err != nil && (!known || isPermanentAPIError(err)):
 		u.Err = err
 	case !known:
 		u.Err = errNotRead
 	}
 	if equal && u.equal(last.upstream) {
 		u = last.upstream
-	} else if isRejection(u.Err) && (last == nil || !sameError(u.Err, last.upstream.Err)) {
+	} else if isPermanentAPIError(u.Err) && (last == nil || !sameError(u.Err, last.upstream.Err)) {
 		w.c.Logger.Warn("the configuration of an upstream cannot be updated; will retry",
 			"proxy", w.c.ID, logging.KeyService, u.DestinationName, logging.KeyError, u.Err, "usable", u.Chain != nil || len(u.Endpoints) > 0)
 	}
@@ -143,9 +143,9 @@ func (w *Watcher) buildUpstream(ctx context.Context, s *Snapshot, id upstreamID,
 
 var errNotRead = failure.New(failure.Unavailable, "the upstream has not been read yet")
 
-// isRejection reports whether err is the response to a request that was processed. Unlike other errors, it can persist
+// isPermanentAPIError reports whether err is the response to a request that was processed. Unlike other errors, it can persist
 // until the configuration changes.
-func isRejection(err error) bool {
+func isPermanentAPIError(err error) bool {
 	switch failure.KindOf(err) {
 	case failure.Invalid, failure.BadRequest, failure.NotFound, failure.PermissionDenied:
 		return true
@@ -154,18 +154,18 @@ func isRejection(err error) bool {
 	}
 }
 
-// addEndpoints adds the instances of the chain's targets.
-func (w *Watcher) addEndpoints(ctx context.Context, u *Upstream, datacenter string) {
+// watchTargetEndpoints adds the instances of the chain's targets.
+func (w *Watcher) watchTargetEndpoints(ctx context.Context, u *Upstream, localDC string) {
 	for id, t := range u.Chain.Targets {
-		e, _ := watchObject[Endpoints](ctx, w, objectKey{
-			kind: kindInstances, name: t.Service, datacenter: remoteDatacenter(t.Datacenter, datacenter), peer: t.Peer, filter: t.Subset.Filter,
+		e, _ := watchAndGetLatest[Endpoints](ctx, w, objectKey{
+			kind: kindInstances, name: t.Service, datacenter: emptyIfLocalDC(t.Datacenter, localDC), peer: t.Peer, filter: t.Subset.Filter,
 			onlyPassing: t.Subset.OnlyPassing,
 		})
 		if e != nil {
 			u.Endpoints[id] = e
 		}
-		if at, viaGateway := meshGatewayDatacenter(t, datacenter); viaGateway {
-			u.Gateways[id], _ = watchObject[Endpoints](ctx, w, objectKey{kind: kindMeshGateways, datacenter: at})
+		if at, viaGateway := meshGatewayDatacenter(t, localDC); viaGateway {
+			u.Gateways[id], _ = watchAndGetLatest[Endpoints](ctx, w, objectKey{kind: kindMeshGateways, datacenter: at})
 		}
 	}
 }
@@ -176,7 +176,7 @@ func meshGatewayDatacenter(t *discochain.Target, localDC string) (datacenter str
 	if t.Peer != "" { // its instances are gateways
 		return "", t.MeshGateway.Mode == "local"
 	}
-	if remoteDatacenter(t.Datacenter, localDC) == "" || t.External {
+	if emptyIfLocalDC(t.Datacenter, localDC) == "" || t.External {
 		return "", false
 	}
 	switch t.MeshGateway.Mode {
@@ -212,8 +212,8 @@ func (u *Upstream) DialEndpoints(id string) *Endpoints {
 	return all
 }
 
-// remoteDatacenter returns datacenter, or "" if it is the local one.
-func remoteDatacenter(datacenter, localDC string) string {
+// emptyIfLocalDC returns datacenter, or "" if it is the local one.
+func emptyIfLocalDC(datacenter, localDC string) string {
 	if strings.EqualFold(datacenter, localDC) {
 		return ""
 	}
@@ -251,8 +251,8 @@ func (u *UpstreamSettings) MaxConnections() (n int, limited bool) {
 	return 0, false
 }
 
-// peerChain returns a chain that resolves to a peer's service. The peer applies its own configuration.
-func peerChain(u *UpstreamSettings, datacenter string) *discochain.Chain {
+// peerDiscoveryChain returns a chain that resolves to a peer's service. The peer applies its own configuration.
+func peerDiscoveryChain(u *UpstreamSettings, datacenter string) *discochain.Chain {
 	const namespace = "default"
 	id := strings.Join([]string{u.DestinationName, namespace, namespace, "external", u.DestinationPeer}, ".")
 	timeout := entry.Duration(cmp.Or(u.chainOverrides(true).ConnectTimeout, 5*time.Second))

@@ -132,10 +132,10 @@ func (w *Watcher) Run(ctx context.Context) error {
 		case <-ctx.Done():
 			return nil
 		}
-		if w.patchUpstreams(ctx, changes) {
+		if w.tryRebuildChangedUpstreams(ctx, changes) {
 			continue
 		}
-		if next := w.updateState(ctx); next > 0 {
+		if next := w.recomputeAndPublish(ctx); next > 0 {
 			due.Reset(next)
 		}
 	}
@@ -164,9 +164,9 @@ func (w *Watcher) wake() {
 	}
 }
 
-// updateState publishes the state computed from the objects, and watches exactly the objects it needs. It returns the
+// recomputeAndPublish publishes the state computed from the objects, and watches exactly the objects it needs. It returns the
 // time until the state changes even if no object does, or 0.
-func (w *Watcher) updateState(ctx context.Context) time.Duration {
+func (w *Watcher) recomputeAndPublish(ctx context.Context) time.Duration {
 	w.round, w.pending = w.round+1, 0
 	old := w.State.Get()
 	next, due := w.computeState(ctx, old.Snapshot)
@@ -181,27 +181,27 @@ func (w *Watcher) updateState(ctx context.Context) time.Duration {
 		w.c.Cache.releaseWatches(w, unused)
 	}
 	if next.Snapshot != old.Snapshot || !sameError(next.Err, old.Err) {
-		w.logStateChange(old, next)
+		w.logErrorTransition(old, next)
 		w.State.Set(next)
 	}
-	w.dropStaleOrder(next.Snapshot)
+	w.dropStaleUpstreamOrder(next.Snapshot)
 	return due
 }
 
-// logStateChange logs when updates start and stop failing. While the agent is unreachable, each read fails with a
+// logErrorTransition logs when updates start and stop failing. While the agent is unreachable, each read fails with a
 // different message, and the first is enough; a rejection needs operator action.
-func (w *Watcher) logStateChange(old, next State) {
+func (w *Watcher) logErrorTransition(old, next State) {
 	switch log := w.c.Logger.With("proxy", w.c.ID); {
-	case next.Err != nil && (old.Err == nil || next.Snapshot == nil && old.Snapshot != nil || isRejection(next.Err) && !sameError(next.Err, old.Err)):
+	case next.Err != nil && (old.Err == nil || next.Snapshot == nil && old.Snapshot != nil || isPermanentAPIError(next.Err) && !sameError(next.Err, old.Err)):
 		log.Warn("the configuration of a proxy cannot be updated; will retry", logging.KeyError, next.Err, "usable", next.Snapshot != nil)
 	case next.Err == nil && old.Err != nil:
 		log.Info("the configuration of a proxy is updated again")
 	}
 }
 
-// watchObject returns an object's latest value and the last read error, starting a watch if necessary. The value is nil
+// watchAndGetLatest returns an object's latest value and the last read error, starting a watch if necessary. The value is nil
 // while it is unknown.
-func watchObject[T any](ctx context.Context, w *Watcher, k objectKey) (value *T, err error) {
+func watchAndGetLatest[T any](ctx context.Context, w *Watcher, k objectKey) (value *T, err error) {
 	k.api, k.token = w.c.API, w.c.Token
 	o := w.objects[k]
 	if o == nil {
@@ -228,7 +228,7 @@ func (w *Watcher) computeState(ctx context.Context, old *Snapshot) (State, time.
 	if err != nil {
 		err = fmt.Errorf("read the registration %s: %w", w.c.ID, err)
 	}
-	due := w.remainingGrace(now, failure.Is(err, failure.NotFound))
+	due := w.trackDeregistrationGrace(now, failure.Is(err, failure.NotFound))
 	if r == nil || due < 0 {
 		return State{Err: err}, max(due, 0)
 	}
@@ -258,10 +258,10 @@ func (w *Watcher) computeState(ctx context.Context, old *Snapshot) (State, time.
 	return State{Snapshot: s, Err: err}, due
 }
 
-// remainingGrace returns how much longer an unregistered proxy keeps its snapshot, or a negative value once the grace
+// trackDeregistrationGrace returns how much longer an unregistered proxy keeps its snapshot, or a negative value once the grace
 // period is over. It returns 0 for a registered proxy.
-func (w *Watcher) remainingGrace(now time.Time, missing bool) time.Duration {
-	if !missing {
+func (w *Watcher) trackDeregistrationGrace(now time.Time, deregistered bool) time.Duration {
+	if !deregistered {
 		w.missingSince = time.Time{}
 		return 0
 	}
@@ -292,33 +292,33 @@ func (w *Watcher) buildSnapshot(ctx context.Context, r *registrationResponse, ol
 		service = r.Proxy.DestinationServiceName
 	}
 	var err error
-	s.Roots, err = watchObject[Roots](ctx, w, objectKey{kind: kindRoots})
+	s.Roots, err = watchAndGetLatest[Roots](ctx, w, objectKey{kind: kindRoots})
 	check("the root certificates", err)
-	s.Leaf, err = watchObject[Leaf](ctx, w, objectKey{kind: kindLeaf, name: service})
+	s.Leaf, err = watchAndGetLatest[Leaf](ctx, w, objectKey{kind: kindLeaf, name: service})
 	check("the certificate of "+service, err)
-	mesh, err := watchObject[optionalEntry](ctx, w, objectKey{kind: kindConfigEntry, name: entry.KindMesh + "/" + entry.MeshName})
+	mesh, err := watchAndGetLatest[optionalEntry](ctx, w, objectKey{kind: kindConfigEntry, name: entry.KindMesh + "/" + entry.MeshName})
 	check("the settings of the mesh", err)
 	complete := s.Roots != nil && s.Leaf != nil && mesh != nil
 	if mesh != nil {
 		s.Mesh, _ = mesh.entry.(*entry.Mesh)
 	}
-	if a, _ := watchObject[agentSelfResponse](ctx, w, objectKey{kind: kindAgent}); a != nil {
+	if a, _ := watchAndGetLatest[agentSelfResponse](ctx, w, objectKey{kind: kindAgent}); a != nil {
 		s.Node, s.AgentAddress = a.Config.NodeName, a.Member.Addr
 	}
-	s.Peers, _ = watchObject[Peers](ctx, w, objectKey{kind: kindPeers, name: service}) // without them, only services of this cluster can be reached
+	s.Peers, _ = watchAndGetLatest[Peers](ctx, w, objectKey{kind: kindPeers, name: service}) // without them, only services of this cluster can be reached
 	represents := r.Kind == api.KindConnectProxy || r.Kind == ""
 	if represents {
-		s.Rules, err = watchObject[intention.Rules](ctx, w, objectKey{kind: kindIntentions, name: service})
+		s.Rules, err = watchAndGetLatest[intention.Rules](ctx, w, objectKey{kind: kindIntentions, name: service})
 		check("the intentions for "+service, err)
 		complete = complete && s.Rules != nil
 	}
 	if r.Kind == api.KindConnectProxy && r.Proxy.Mode == api.ProxyModeTransparent {
-		s.Virtual, err = watchObject[VirtualAddresses](ctx, w, objectKey{kind: kindVirtualAddresses, name: service})
+		s.Virtual, err = watchAndGetLatest[VirtualAddresses](ctx, w, objectKey{kind: kindVirtualAddresses, name: service})
 		check("the services that "+service+" may call", err)
 		complete = complete && s.Virtual != nil
 	}
 	w.last, w.upstreams = w.upstreams, map[upstreamID]*builtUpstream{}
-	switch err := checkExtensions(r.Kind, r.Proxy.EnvoyExtensions); {
+	switch err := rejectRequiredExtensions(r.Kind, r.Proxy.EnvoyExtensions); {
 	case err != nil && represents:
 		problem, s.Rules = cmp.Or(problem, err), denyAll
 	case err != nil:

@@ -16,11 +16,11 @@ func BenchmarkChangedResource(b *testing.B) {
 		all.Add(Clusters, &Resource{Name: names[i], Version: "1"})
 		all.Add(Endpoints, &Resource{Name: names[i], Version: "1"})
 	}
-	d.applyRequest(&request{typ: Clusters})
-	d.applyRequest(&request{typ: Listeners})
-	d.applyRequest(&request{typ: Endpoints, subscribe: names})
+	d.updateSubscriptions(&request{typ: Clusters})
+	d.updateSubscriptions(&request{typ: Listeners})
+	d.updateSubscriptions(&request{typ: Endpoints, subscribe: names})
 	for r, _ := d.nextResponse(all, now); r != nil; r, _ = d.nextResponse(all, now) {
-		d.applyRequest(&request{typ: r.typ, nonce: r.nonce})
+		d.updateSubscriptions(&request{typ: r.typ, nonce: r.nonce})
 	}
 	for n := 2; b.Loop(); n++ {
 		changed := &Resource{Name: names[n%len(names)], Version: strconv.Itoa(n)}

@@ -54,18 +54,18 @@ func (f requestFields) decodeRequest(message []byte) (*core.Node, *request, erro
 		case f.node:
 			node.Id, err = stringField(value, 1)
 		case f.typeURL:
-			text, err = decodeName(value)
+			text, err = decodeBoundedString(value)
 			r.typ = Type(text)
 		case f.subscribe:
-			text, err = decodeName(value)
+			text, err = decodeBoundedString(value)
 			r.subscribe = append(r.subscribe, text)
 		case f.unsubscribe:
-			text, err = decodeName(value)
+			text, err = decodeBoundedString(value)
 			r.unsubscribe = append(r.unsubscribe, text)
 		case f.versions:
-			err = r.addVersion(value)
+			err = r.decodeInitialVersion(value)
 		case f.nonce:
-			r.nonce, err = decodeName(value)
+			r.nonce, err = decodeBoundedString(value)
 		case f.errorDetail:
 			r.nackReason, err = decodeErrorDetail(value)
 		default:
@@ -83,8 +83,8 @@ func (f requestFields) decodeRequest(message []byte) (*core.Node, *request, erro
 
 var errTooManyNames = fmt.Errorf("more than %d resource names of one type", maxNames)
 
-// addVersion decodes an entry of initial_resource_versions.
-func (r *request) addVersion(entry []byte) error {
+// decodeInitialVersion decodes an entry of initial_resource_versions.
+func (r *request) decodeInitialVersion(entry []byte) error {
 	name, err := stringField(entry, 1)
 	if err != nil {
 		return err
@@ -111,7 +111,7 @@ func decodeErrorDetail(detail []byte) (string, error) {
 	return cmp.Or(string(reason), "no reason given"), err
 }
 
-func decodeName(value []byte) (string, error) {
+func decodeBoundedString(value []byte) (string, error) {
 	if len(value) > maxNameBytes {
 		return "", fmt.Errorf("a name has %d bytes: it may have at most %d", len(value), maxNameBytes)
 	}
@@ -133,7 +133,7 @@ func stringField(message []byte, number protowire.Number) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	return decodeName(last)
+	return decodeBoundedString(last)
 }
 
 // forEachBytesField calls visit for each string and message field, and skips numeric ones. It does not allocate.

@@ -33,8 +33,8 @@ const (
 	Routes    Type = "type.googleapis.com/envoy.config.route.v3.RouteConfiguration"
 )
 
-// childType returns the type of the resources that a resource of this type makes a client request, or "".
-func (t Type) childType() Type {
+// dependentType returns the type of the resources that a resource of this type makes a client request, or "".
+func (t Type) dependentType() Type {
 	switch t {
 	case Clusters:
 		return Endpoints

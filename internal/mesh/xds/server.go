@@ -290,7 +290,7 @@ func (c *streamHandler) run(ctx context.Context, first *request) error {
 }
 
 func (c *streamHandler) handleRequest(r *request) error {
-	if names := c.applyRequest(r); len(names) > 0 {
+	if names := c.updateSubscriptions(r); len(names) > 0 {
 		c.log.Warn("a proxy refuses resources; they are sent again after a change", "type", string(r.typ), "names", names, "reason", r.nackReason)
 	}
 	if s := c.subscriptions[r.typ]; s != nil && len(s.names) > maxNames {

@@ -81,8 +81,8 @@ func newStreamState(delta bool) *streamState {
 	return &streamState{delta: delta, subscriptions: map[Type]*subscription{}}
 }
 
-// applyRequest processes a request. It returns the names of the resources that the client has rejected.
-func (d *streamState) applyRequest(r *request) (rejected []string) {
+// updateSubscriptions processes a request. It returns the names of the resources that the client has rejected.
+func (d *streamState) updateSubscriptions(r *request) (nackedNames []string) {
 	switch r.typ {
 	case Clusters, Endpoints, Listeners, Routes:
 	default:
@@ -95,7 +95,7 @@ func (d *streamState) applyRequest(r *request) (rejected []string) {
 		d.subscriptions[r.typ] = s
 		maps.Copy(s.sent, r.versions)
 		// Old versions of Envoy list what they have after a reconnection, and still want all resources.
-		s.all = r.typ.childType() != "" && (len(r.subscribe) == 0 || len(r.versions) > 0)
+		s.all = r.typ.dependentType() != "" && (len(r.subscribe) == 0 || len(r.versions) > 0)
 		s.markAllDirty()
 	} else if !d.delta && r.nonce != "" && r.nonce != s.nonce {
 		return nil // stale nonce: the client will reply to the last response later
@@ -104,14 +104,14 @@ func (d *streamState) applyRequest(r *request) (rejected []string) {
 		d.warmingNonce = ""
 	}
 	if r.nackReason != "" && r.nonce == s.nonce {
-		rejected = s.lastNames
+		nackedNames = s.lastNames
 	}
 	if d.delta {
 		s.applyDelta(r.subscribe, r.unsubscribe, r.versions)
 	} else {
-		s.replaceNames(r.subscribe)
+		s.setSubscribedNames(r.subscribe)
 	}
-	return rejected
+	return nackedNames
 }
 
 // applyDelta adds and removes names. A client that resubscribes to a name has forgotten the resource, unless it is in
@@ -139,8 +139,8 @@ func (s *subscription) applyDelta(subscribe, unsubscribe []string, initialVersio
 	}
 }
 
-// replaceNames sets the subscribed names. A client that has never sent one subscribes to all resources.
-func (s *subscription) replaceNames(names []string) {
+// setSubscribedNames sets the subscribed names. A client that has never sent one subscribes to all resources.
+func (s *subscription) setSubscribedNames(names []string) {
 	wanted := map[string]bool{}
 	for _, name := range names {
 		if wanted[name] = true; !s.names[name] {
@@ -244,7 +244,7 @@ func (d *streamState) nextResponse(all Resources, now time.Time) (r *response, w
 				d.warmingNonce = ""
 			}
 		}
-		if r := d.buildResponse(t, s, all, false); r != nil {
+		if r := d.buildAndRecordResponse(t, s, all, false); r != nil {
 			if t == Clusters && len(r.resources) > 0 {
 				d.warmingNonce, d.warmingDeadline = r.nonce, now.Add(warmingTimeout)
 			}
@@ -253,7 +253,7 @@ func (d *streamState) nextResponse(all Resources, now time.Time) (r *response, w
 	}
 	for _, t := range []Type{Listeners, Routes, Clusters, Endpoints} {
 		if s := d.subscriptions[t]; s != nil {
-			if r := d.buildResponse(t, s, all, true); r != nil {
+			if r := d.buildAndRecordResponse(t, s, all, true); r != nil {
 				return r, 0
 			}
 		}
@@ -261,21 +261,21 @@ func (d *streamState) nextResponse(all Resources, now time.Time) (r *response, w
 	return nil, 0
 }
 
-// buildResponse returns a response with either changed or removed resources. It returns nil if there are none, unless
+// buildAndRecordResponse returns a response with either changed or removed resources. It returns nil if there are none, unless
 // the client is waiting for its first list.
-func (d *streamState) buildResponse(t Type, s *subscription, all Resources, removals bool) *response {
+func (d *streamState) buildAndRecordResponse(t Type, s *subscription, all Resources, removalsOnly bool) *response {
 	r := &response{typ: t}
 	changed, removed := s.pendingChanges(t, all)
 	needed := s.nonce == "" && s.all
 	switch {
 	case !d.delta:
 		// Clusters and listeners omitted from a list are deleted. Other resources cannot be removed.
-		needed = needed || len(changed) > 0 || t.childType() != "" && slices.ContainsFunc(removed, func(name string) bool { return s.sent[name] != missingVersion })
+		needed = needed || len(changed) > 0 || t.dependentType() != "" && slices.ContainsFunc(removed, func(name string) bool { return s.sent[name] != missingVersion })
 		r.resources = s.subscribedResources(all.allOfType(t))
-		s.recordRemoved(removed)
-	case removals:
+		s.recordRemovalsSent(removed)
+	case removalsOnly:
 		needed, r.removed = len(removed) > 0, removed
-		s.recordRemoved(removed)
+		s.recordRemovalsSent(removed)
 	default:
 		needed, r.resources = needed || len(changed) > 0, changed
 	}
@@ -290,13 +290,13 @@ func (d *streamState) buildResponse(t Type, s *subscription, all Resources, remo
 		s.lastNames = append(s.lastNames, x.Name)
 	}
 	for _, x := range changed {
-		d.markForResend(t.childType(), x.Children)
+		d.markForResend(t.dependentType(), x.Children)
 	}
 	return r
 }
 
-// recordRemoved records that the client has been told that these resources do not exist.
-func (s *subscription) recordRemoved(names []string) {
+// recordRemovalsSent records that the client has been told that these resources do not exist.
+func (s *subscription) recordRemovalsSent(names []string) {
 	for _, name := range names {
 		if delete(s.sent, name); s.names[name] {
 			s.sent[name] = missingVersion

@@ -59,7 +59,7 @@ type client struct {
 
 func (c *client) send(kind string, r request) {
 	r.typ = typeNames[kind]
-	c.d.applyRequest(&r)
+	c.d.updateSubscriptions(&r)
 }
 
 // expectResponses checks the next messages, and that none follows them.
@@ -126,7 +126,7 @@ func TestRejectedResourceIsNotResent(t *testing.T) {
 	c.send("cluster", request{})
 	all := parseResources("cluster a=1 b=1")
 	c.expectResponses(all, "cluster a=1 b=1")
-	rejected := c.d.applyRequest(&request{typ: Clusters, nonce: c.d.subscriptions[Clusters].nonce, nackReason: "bad"})
+	rejected := c.d.updateSubscriptions(&request{typ: Clusters, nonce: c.d.subscriptions[Clusters].nonce, nackReason: "bad"})
 	if got := strings.Join(rejected, " "); got != "a b" {
 		t.Errorf("refused names %q, want those of the response", got)
 	}
@@ -172,7 +172,7 @@ func TestFirstListMayBeEmpty(t *testing.T) {
 
 func TestUnknownTypesGetNoResponse(t *testing.T) {
 	c := newClient(t)
-	c.d.applyRequest(&request{typ: "type.googleapis.com/envoy.extensions.transport_sockets.tls.v3.Secret", subscribe: []string{"x"}})
+	c.d.updateSubscriptions(&request{typ: "type.googleapis.com/envoy.extensions.transport_sockets.tls.v3.Secret", subscribe: []string{"x"}})
 	c.expectResponses(parseResources("cluster a=1"))
 }
 
@@ -236,7 +236,7 @@ func TestRandomChanges(t *testing.T) {
 				c.send("endpoint", r)
 			}
 			for r, _ := c.d.nextResponse(all, c.now); r != nil; r, _ = c.d.nextResponse(all, c.now) {
-				if !delta && r.typ.childType() != "" {
+				if !delta && r.typ.dependentType() != "" {
 					clear(has[r.typ])
 				}
 				for _, x := range r.resources {

@@ -140,8 +140,8 @@ func (t *transport) SetWriteDeadline(d time.Time) error {
 func Join(a, b *Conn, onDone func(error)) {
 	l := &connPair{onDone: onDone}
 	l.open.Store(2)
-	go l.copyDirection(a, b)
-	go l.copyDirection(b, a)
+	go l.copyAndHalfClose(a, b)
+	go l.copyAndHalfClose(b, a)
 }
 
 // connPair is the state shared by both directions of a Join.
@@ -153,7 +153,7 @@ type connPair struct {
 	err    error
 }
 
-func (l *connPair) copyDirection(from, to *Conn) {
+func (l *connPair) copyAndHalfClose(from, to *Conn) {
 	var err error
 	if from.tls == nil {
 		err = from.copyPlainTo(to)

@@ -42,7 +42,7 @@ func (t *translation) addLocalAppCluster() {
 		addr = unixSocketAddress(p.LocalServiceSocketPath, "")
 	}
 	app := staticCluster(localApp, c.getMilliseconds("local_connect_timeout_ms", connectTimeout), addr)
-	app.TypedExtensionProtocolOptions = protocolOptions(t.serviceProtocol())
+	app.TypedExtensionProtocolOptions = http2OptionsIfNeeded(t.serviceProtocol())
 	if n, _ := c.getInt("max_inbound_connections"); n > 0 {
 		app.CircuitBreakers = &cluster.CircuitBreakers{Thresholds: []*cluster.CircuitBreakers_Thresholds{{MaxConnections: uint32Value(n)}}}
 	}
@@ -76,8 +76,8 @@ func staticCluster(name string, timeout time.Duration, addr *core.Address) *clus
 	}
 }
 
-// protocolOptions selects HTTP/2 for a protocol that needs it.
-func protocolOptions(protocol string) map[string]*anypb.Any {
+// http2OptionsIfNeeded selects HTTP/2 for a protocol that needs it.
+func http2OptionsIfNeeded(protocol string) map[string]*anypb.Any {
 	if !isHTTP2(protocol) {
 		return nil
 	}
@@ -101,8 +101,8 @@ type clusterTarget struct {
 	transportSocket *core.TransportSocket
 }
 
-// addChainClusters adds the clusters of all resolvers of a chain.
-func (t *translation) addChainClusters(u *proxycfg.Upstream) {
+// addDiscoveryChainClusters adds the clusters of all resolvers of a chain.
+func (t *translation) addDiscoveryChainClusters(u *proxycfg.Upstream) {
 	for _, n := range u.Chain.Nodes {
 		r := n.Resolver
 		if r == nil {
@@ -113,7 +113,7 @@ func (t *translation) addChainClusters(u *proxycfg.Upstream) {
 			continue // the chain is incomplete
 		}
 		if r.Failover == nil {
-			t.addTargetCluster(upstreamProtocol(u), u.Config, t.chainTarget(u, r.Target, name, n.LoadBalancer))
+			t.addTargetCluster(upstreamProtocol(u), u.Config, t.buildClusterTarget(u, r.Target, name, n.LoadBalancer))
 			continue
 		}
 		// An aggregate cluster uses the first member with a healthy instance.
@@ -121,7 +121,7 @@ func (t *translation) addChainClusters(u *proxycfg.Upstream) {
 		for i, id := range slices.Concat([]string{r.Target}, r.Failover.Targets) {
 			member := fmt.Sprintf("failover-target~%d~%s", i, name)
 			all.Clusters = append(all.Clusters, member)
-			t.addTargetCluster(upstreamProtocol(u), u.Config, t.chainTarget(u, id, member, n.LoadBalancer))
+			t.addTargetCluster(upstreamProtocol(u), u.Config, t.buildClusterTarget(u, id, member, n.LoadBalancer))
 		}
 		t.addResource(xds.Clusters, name, &cluster.Cluster{
 			Name:        name,
@@ -148,27 +148,27 @@ func ClusterName(c *discochain.Chain, id string) string {
 	return name
 }
 
-func (t *translation) chainTarget(u *proxycfg.Upstream, id, name string, balancer *entry.LoadBalancer) *clusterTarget {
-	to := u.Chain.Targets[id]
+func (t *translation) buildClusterTarget(u *proxycfg.Upstream, targetID, clusterName string, balancer *entry.LoadBalancer) *clusterTarget {
+	to := u.Chain.Targets[targetID]
 	sni, roots, datacenter, statName := to.SNI, t.Roots, to.Datacenter, ""
 	if to.Peer != "" {
 		// While the peer is unknown, no certificate has this identity.
 		roots = &proxycfg.Roots{PEM: t.Roots.PEM, TrustDomain: to.Peer}
 		if p := t.Peers.Get(to.Peer); p != nil {
 			sni, roots, datacenter = p.ServerName(to.Service), p.Roots, p.Datacenter
-			if name == ClusterName(u.Chain, id) {
+			if clusterName == ClusterName(u.Chain, targetID) {
 				statName = sni // dashboards recognize this form
 			}
 		}
 	}
 	one := &clusterTarget{
-		name: name, statName: statName,
+		name: clusterName, statName: statName,
 		timeout:       time.Duration(to.ConnectTimeout),
-		endpoints:     u.DialEndpoints(id),
+		endpoints:     u.DialEndpoints(targetID),
 		balancer:      balancer,
 		allowOverride: u.Chain.Default,
 	}
-	if t.kept[xds.Clusters][name] == nil { // otherwise, the existing cluster is used
+	if t.kept[xds.Clusters][clusterName] == nil { // otherwise, the existing cluster is used
 		one.transportSocket = t.upstreamTLSSocket(sni, roots, serviceSPIFFEID(roots, to.Service, datacenter))
 	}
 	return one
@@ -192,7 +192,7 @@ func (t *translation) addTargetCluster(protocol string, s opaqueConfig, target *
 		CircuitBreakers:               circuitBreakers(s.getSection("limits")),
 		OutlierDetection:              outlierDetection(s.getSection("passive_health_check")),
 		CommonLbConfig:                &cluster.Cluster_CommonLbConfig{HealthyPanicThreshold: &envoytype.Percent{}},
-		TypedExtensionProtocolOptions: protocolOptions(protocol),
+		TypedExtensionProtocolOptions: http2OptionsIfNeeded(protocol),
 		TransportSocket:               target.transportSocket,
 	}
 	setLBPolicy(c, target.balancer)
@@ -297,7 +297,7 @@ func setLBPolicy(c *cluster.Cluster, b *entry.LoadBalancer) {
 }
 
 // commonTLSContext returns the TLS settings for both directions.
-func (t *translation) commonTLSContext(protocols ...string) *tls.CommonTlsContext {
+func (t *translation) commonTLSContext(alpn ...string) *tls.CommonTlsContext {
 	return &tls.CommonTlsContext{
 		TlsParams: &tls.TlsParameters{},
 		TlsCertificates: []*tls.TlsCertificate{{
@@ -306,7 +306,7 @@ func (t *translation) commonTLSContext(protocols ...string) *tls.CommonTlsContex
 		ValidationContextType: &tls.CommonTlsContext_ValidationContext{ValidationContext: &tls.CertificateValidationContext{
 			TrustedCa: inlineDataSource(t.Roots.PEM),
 		}},
-		AlpnProtocols: protocols,
+		AlpnProtocols: alpn,
 	}
 }
 
@@ -316,11 +316,11 @@ func inlineDataSource(text string) *core.DataSource {
 
 // upstreamTLSSocket returns the TLS settings for connections to a service. roots verify its certificate, which must
 // contain one of identities.
-func (t *translation) upstreamTLSSocket(sni string, roots *proxycfg.Roots, identities ...string) *core.TransportSocket {
+func (t *translation) upstreamTLSSocket(sni string, roots *proxycfg.Roots, spiffeIDs ...string) *core.TransportSocket {
 	common := t.commonTLSContext()
 	common.GetValidationContext().TrustedCa = inlineDataSource(roots.PEM)
 	t.applyMeshTLSSettings(common, false)
-	for _, id := range identities {
+	for _, id := range spiffeIDs {
 		common.GetValidationContext().MatchTypedSubjectAltNames = append(common.GetValidationContext().MatchTypedSubjectAltNames, &tls.SubjectAltNameMatcher{
 			SanType: tls.SubjectAltNameMatcher_URI,
 			Matcher: &matcher.StringMatcher{MatchPattern: &matcher.StringMatcher_Exact{Exact: id}},

@@ -187,7 +187,7 @@ func TestRootsOfSharedTrustDomains(t *testing.T) {
 	pem := func(text string) string {
 		return "-----BEGIN CERTIFICATE-----\n" + text + "\n-----END CERTIFICATE-----\n"
 	}
-	if got, want := commonCertificates(pem("evil")+pem("good"), pem("good")+pem("new")), pem("good"); got != want {
+	if got, want := intersectPEMBundles(pem("evil")+pem("good"), pem("good")+pem("new")), pem("good"); got != want {
 		t.Errorf("common roots are %q, want %q", got, want)
 	}
 }

@@ -27,9 +27,9 @@ func (t *translation) decodeEscapeHatch(s opaqueConfig, name string, m xds.Messa
 	return err == nil
 }
 
-// secureCustomListener adds the mesh's mTLS and intentions to a custom public listener's filter chains. No setting can
+// enforceMTLSAndIntentions adds the mesh's mTLS and intentions to a custom public listener's filter chains. No setting can
 // disable them.
-func (t *translation) secureCustomListener(l *listener.Listener, standard *listener.FilterChain) {
+func (t *translation) enforceMTLSAndIntentions(l *listener.Listener, standard *listener.FilterChain) {
 	chains := l.GetFilterChains()
 	if c := l.GetDefaultFilterChain(); c != nil {
 		chains = append(chains, c)
@@ -43,7 +43,7 @@ func (t *translation) secureCustomListener(l *listener.Listener, standard *liste
 				continue
 			}
 			requests = true
-			m.HttpFilters = append(t.httpAuthFilters(t.Rules), m.GetHttpFilters()...)
+			m.HttpFilters = append(t.buildJWTAndRBACFilters(t.Rules), m.GetHttpFilters()...)
 			setRequestNormalization(m, t.Rules.Normalization)
 			f.ConfigType = &listener.Filter_TypedConfig{TypedConfig: MustMarshalAny(m)}
 		}

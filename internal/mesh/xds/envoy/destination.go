@@ -13,9 +13,9 @@ import (
 // A service-defaults entry with a Destination turns addresses outside the mesh into a service. Transparent proxies
 // recognize connections to them and send them to a terminating gateway, with an SNI that contains the address.
 
-// addDestinationChains adds the clusters for an external service's addresses and returns their filter chains. A
+// addExternalDestinationChains adds the clusters for an external service's addresses and returns their filter chains. A
 // hostname is recognized by the SNI that the application sends.
-func (t *translation) addDestinationChains(u *proxycfg.Upstream) []*listener.FilterChain {
+func (t *translation) addExternalDestinationChains(u *proxycfg.Upstream) []*listener.FilterChain {
 	if t.Virtual == nil || u.Chain == nil {
 		return nil
 	}
@@ -31,7 +31,7 @@ func (t *translation) addDestinationChains(u *proxycfg.Upstream) []*listener.Fil
 	var chains []*listener.FilterChain
 	for _, address := range d.Addresses {
 		name := proxycfg.DestinationServerName(address, to.Name)
-		one := t.chainTarget(u, to.ID, name, nil)
+		one := t.buildClusterTarget(u, to.ID, name, nil)
 		one.allowOverride, one.transportSocket = false, t.upstreamTLSSocket(name, t.Roots, serviceSPIFFEID(t.Roots, to.Service, to.Datacenter))
 		t.addTargetCluster(protocolTCP, u.Config, one)
 		match := &listener.FilterChainMatch{DestinationPort: uint32Value(d.Port)}

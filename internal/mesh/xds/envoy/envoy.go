@@ -64,7 +64,7 @@ func (x *Translator) newTranslation(s *proxycfg.Snapshot) *translation {
 // Translate returns the resources for a snapshot, and what could not be translated. A resource that has become invalid keeps
 // its last version.
 func (x *Translator) Translate(s *proxycfg.Snapshot) (xds.Resources, []error) {
-	if x.patchUpstreams(s) {
+	if x.tryReplaceChangedUpstreams(s) {
 		return x.resources, x.problems
 	}
 	if o := x.snapshot; o == nil || o.Leaf != s.Leaf || o.Roots != s.Roots || o.Mesh != s.Mesh || o.Peers != s.Peers || o.Gateway != s.Gateway || o.Datacenter != s.Datacenter {
@@ -104,7 +104,7 @@ func (x *Translator) Translate(s *proxycfg.Snapshot) (xds.Resources, []error) {
 				})
 			}
 		}
-		base.addGatewayListeners()
+		base.addIngressOrAPIListeners()
 		switch s.Registration.Kind {
 		case api.KindTerminatingGateway:
 			base.addTerminatingListeners()
@@ -113,7 +113,7 @@ func (x *Translator) Translate(s *proxycfg.Snapshot) (xds.Resources, []error) {
 		}
 	}
 	if s.Registration.Proxy.Mode == api.ProxyModeTransparent {
-		base.addOutboundListener(upstreams)
+		base.addTransparentProxyListener(upstreams)
 	}
 	x.snapshot, x.resources, x.upstreams, x.problems = s, base.resources, upstreams, base.problems
 	return base.resources, base.problems

@@ -23,17 +23,17 @@ import (
 	"github.com/ctl-sh/ctl/internal/state/discochain"
 )
 
-// addGatewayListeners adds an ingress or API gateway's listeners. Its services' clusters must already exist.
-func (t *translation) addGatewayListeners() {
+// addIngressOrAPIListeners adds an ingress or API gateway's listeners. Its services' clusters must already exist.
+func (t *translation) addIngressOrAPIListeners() {
 	for _, l := range t.Gateway.Listeners {
-		if err := t.addGatewayListener(l); err != nil {
+		if err := t.addIngressOrAPIListener(l); err != nil {
 			t.addProblem("port %d of the gateway %s: %w", l.Port, t.Registration.Service, err)
 		}
 	}
 }
 
-// addGatewayListener adds a listener, or fails without opening its port.
-func (t *translation) addGatewayListener(gl *proxycfg.GatewayListener) error {
+// addIngressOrAPIListener adds a listener, or fails without opening its port.
+func (t *translation) addIngressOrAPIListener(gl *proxycfg.GatewayListener) error {
 	if len(gl.Upstreams) == 0 {
 		return nil // it has no services yet
 	}
@@ -176,17 +176,17 @@ func (t *translation) virtualHosts(l *proxycfg.GatewayListener) []*route.Virtual
 			hosts = []string{name + ".ingress.*"}
 		}
 		one := &route.VirtualHost{Name: name, Domains: virtualHostDomains(hosts, l.Port), Routes: routes}
-		if s := t.ingressService(l.Port, name); s != nil {
-			one.RequestHeadersToAdd, one.RequestHeadersToRemove = headerChanges(s.RequestHeaders)
-			one.ResponseHeadersToAdd, one.ResponseHeadersToRemove = headerChanges(s.ResponseHeaders)
+		if s := t.findIngressService(l.Port, name); s != nil {
+			one.RequestHeadersToAdd, one.RequestHeadersToRemove = toEnvoyHeaderChanges(s.RequestHeaders)
+			one.ResponseHeadersToAdd, one.ResponseHeadersToRemove = toEnvoyHeaderChanges(s.ResponseHeaders)
 		}
 		list = append(list, one)
 	}
 	return list
 }
 
-// ingressService returns the settings of a service at a port of an ingress gateway, or nil.
-func (t *translation) ingressService(port int, name string) *entry.IngressService {
+// findIngressService returns the settings of a service at a port of an ingress gateway, or nil.
+func (t *translation) findIngressService(port int, name string) *entry.IngressService {
 	e, _ := t.Gateway.Entry.(*entry.IngressGateway)
 	if e == nil {
 		return nil
@@ -220,7 +220,7 @@ func (t *translation) apiGatewayVirtualHosts(e *entry.APIGateway, l *proxycfg.Ga
 		if !ok {
 			continue
 		}
-		routes, err := httpRoutes(l, r)
+		routes, err := buildAPIGatewayRoutes(l, r)
 		if err != nil {
 			t.addProblem("route %s: %w", r.Name, err)
 		}
@@ -250,7 +250,7 @@ func jwtDenyRoutes(r *entry.HTTPRoute) (list []*route.Route) {
 		if !r.Rules[i].RequiresJWT() {
 			continue
 		}
-		for _, m := range routeMatches(&r.Rules[i]) {
+		for _, m := range buildRuleMatches(&r.Rules[i]) {
 			list = append(list, &route.Route{
 				Match:  m,
 				Action: &route.Route_DirectResponse{DirectResponse: &route.DirectResponseAction{Status: http.StatusForbidden}},
@@ -260,8 +260,8 @@ func jwtDenyRoutes(r *entry.HTTPRoute) (list []*route.Route) {
 	return list
 }
 
-// routeMatches returns a rule's matches. A rule without any matches all requests.
-func routeMatches(rule *entry.HTTPRouteRule) (list []*route.RouteMatch) {
+// buildRuleMatches returns a rule's matches. A rule without any matches all requests.
+func buildRuleMatches(rule *entry.HTTPRouteRule) (list []*route.RouteMatch) {
 	matches := rule.Matches
 	if len(matches) == 0 {
 		matches = []entry.HTTPRouteMatch{{}}
@@ -274,8 +274,8 @@ func routeMatches(rule *entry.HTTPRouteRule) (list []*route.RouteMatch) {
 
 var errJWTUnsupported = errors.New("JSON Web Tokens are not verified yet, so that no request could be allowed")
 
-// httpRoutes returns the routes of an entry for an API gateway.
-func httpRoutes(l *proxycfg.GatewayListener, r *entry.HTTPRoute) ([]*route.Route, error) {
+// buildAPIGatewayRoutes returns the routes of an entry for an API gateway.
+func buildAPIGatewayRoutes(l *proxycfg.GatewayListener, r *entry.HTTPRoute) ([]*route.Route, error) {
 	var list []*route.Route
 	for i := range r.Rules {
 		rule := &r.Rules[i]
@@ -305,11 +305,11 @@ func httpRoutes(l *proxycfg.GatewayListener, r *entry.HTTPRoute) ([]*route.Route
 			d.NumRetries, d.RetryOn, d.RetryOnStatusCodes, d.RetryOnConnectFailure = f.NumRetries, f.RetryOn, f.RetryOnStatusCodes, f.RetryOnConnectFailure
 		}
 		applyRouteDestination(action, d)
-		for _, m := range routeMatches(rule) {
+		for _, m := range buildRuleMatches(rule) {
 			one := &route.Route{Match: m, Action: &route.Route_Route{Route: action}}
-			one.RequestHeadersToAdd, one.RequestHeadersToRemove = headerFilterChanges(rule.Filters.Headers)
+			one.RequestHeadersToAdd, one.RequestHeadersToRemove = headerFiltersToEnvoy(rule.Filters.Headers)
 			if f := rule.ResponseFilters; f != nil {
-				one.ResponseHeadersToAdd, one.ResponseHeadersToRemove = headerFilterChanges(f.Headers)
+				one.ResponseHeadersToAdd, one.ResponseHeadersToRemove = headerFiltersToEnvoy(f.Headers)
 			}
 			list = append(list, one)
 		}
@@ -343,18 +343,18 @@ func weightedClustersFor(l *proxycfg.GatewayListener, s *entry.HTTPRouteService)
 			Name:   ClusterName(c, next.Resolver.Target),
 			Weight: uint32Value(int(float64(max(s.Weight, 1)) * float64(split.Weight))),
 		}
-		one.RequestHeadersToAdd, one.RequestHeadersToRemove = headerFilterChanges(s.Filters.Headers)
+		one.RequestHeadersToAdd, one.RequestHeadersToRemove = headerFiltersToEnvoy(s.Filters.Headers)
 		if f := s.ResponseFilters; f != nil {
-			one.ResponseHeadersToAdd, one.ResponseHeadersToRemove = headerFilterChanges(f.Headers)
+			one.ResponseHeadersToAdd, one.ResponseHeadersToRemove = headerFiltersToEnvoy(f.Headers)
 		}
 		list = append(list, one)
 	}
 	return list, nil
 }
 
-func headerFilterChanges(filters []entry.HeaderFilter) (add []*core.HeaderValueOption, remove []string) {
+func headerFiltersToEnvoy(filters []entry.HeaderFilter) (add []*core.HeaderValueOption, remove []string) {
 	for _, f := range filters {
-		a, r := headerChanges(&entry.HeaderChanges{Add: f.Add, Set: f.Set, Remove: f.Remove})
+		a, r := toEnvoyHeaderChanges(&entry.HeaderChanges{Add: f.Add, Set: f.Set, Remove: f.Remove})
 		add, remove = append(add, a...), append(remove, r...)
 	}
 	return add, remove
@@ -422,19 +422,19 @@ func (t *translation) addTerminatingListeners() {
 				if !isIP(address) {
 					protocol = protocolTCP // the application encrypts these connections itself
 				}
-				t.addLinkedServiceChain(l, s, proxycfg.DestinationServerName(address, name), protocol, proxycfg.StaticEndpoints(d.Port, address))
+				t.addLinkedServiceFilterChain(l, s, proxycfg.DestinationServerName(address, name), protocol, proxycfg.StaticEndpoints(d.Port, address))
 			}
 		}
-		t.addLinkedServiceChain(l, s, name, s.Protocol, all)
+		t.addLinkedServiceFilterChain(l, s, name, s.Protocol, all)
 	}
 	if len(l.FilterChains) > 0 {
 		t.addListenerPerAddress(l)
 	}
 }
 
-// addLinkedServiceChain adds a filter chain and cluster that route the SNI name to the instances of a service outside
+// addLinkedServiceFilterChain adds a filter chain and cluster that route the SNI name to the instances of a service outside
 // the mesh.
-func (t *translation) addLinkedServiceChain(l *listener.Listener, s *proxycfg.GatewayService, name, protocol string, endpoints *proxycfg.Endpoints) {
+func (t *translation) addLinkedServiceFilterChain(l *listener.Listener, s *proxycfg.GatewayService, name, protocol string, endpoints *proxycfg.Endpoints) {
 	t.addTargetCluster(protocol, nil, linkedServiceTarget(name, protocol, s, endpoints))
 	if t.resources[xds.Clusters][name] == nil {
 		return

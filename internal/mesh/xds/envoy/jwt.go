@@ -38,9 +38,9 @@ const (
 	defaultJWKSCacheDuration = 5 * time.Minute
 )
 
-// httpAuthFilters returns the filters that authorize requests. The first verifies JWTs if an intention requires them;
+// buildJWTAndRBACFilters returns the filters that authorize requests. The first verifies JWTs if an intention requires them;
 // it rejects no request, because the required tokens depend on the downstream.
-func (t *translation) httpAuthFilters(r *intention.Rules) []*hcm.HttpFilter {
+func (t *translation) buildJWTAndRBACFilters(r *intention.Rules) []*hcm.HttpFilter {
 	var filters []*hcm.HttpFilter
 	known := *r
 	known.Providers = nil
@@ -72,7 +72,7 @@ func (t *translation) httpAuthFilters(r *intention.Rules) []*hcm.HttpFilter {
 		config.Rules = []*jwt.RequirementRule{{Match: matchAllRequests(), RequirementType: &jwt.RequirementRule_Requires{Requires: requirement}}}
 		filters = append(filters, HTTPFilter(jwtFilterName, config))
 	}
-	return append(filters, HTTPFilter("envoy.filters.http.rbac", &httprbac.RBAC{Rules: RBACRules(&known, t.Roots.TrustDomain, true, t.inboundPeers()...)}))
+	return append(filters, HTTPFilter("envoy.filters.http.rbac", &httprbac.RBAC{Rules: RBACRules(&known, t.Roots.TrustDomain, true, t.exportedToPeers()...)}))
 }
 
 // buildJWTProvider returns a JWT provider's settings, and the cluster from which Envoy fetches its JWKS, or nil.

@@ -76,7 +76,7 @@ func (t *translation) addPublicListener() {
 	t.applyMeshTLSSettings(common, true)
 	chain.TransportSocket = transportSocket(MustMarshalAny(&tls.DownstreamTlsContext{CommonTlsContext: common, RequireClientCertificate: wrapperspb.Bool(true)}))
 	if replaced {
-		t.secureCustomListener(other, chain)
+		t.enforceMTLSAndIntentions(other, chain)
 		t.addResource(xds.Listeners, other.GetName(), other)
 		return
 	}
@@ -103,9 +103,9 @@ func alpnProtocols(protocol string) []string {
 }
 
 // listenerAddress returns the address of a listener, and how it appears in the listener's name.
-func listenerAddress(host string, port int, path, mode string) (addr *core.Address, addrName string) {
-	if path != "" {
-		return unixSocketAddress(path, mode), path
+func listenerAddress(host string, port int, socketPath, socketMode string) (addr *core.Address, addrName string) {
+	if socketPath != "" {
+		return unixSocketAddress(socketPath, socketMode), socketPath
 	}
 	return TCPAddress(host, port), net.JoinHostPort(host, strconv.Itoa(port))
 }
@@ -132,7 +132,7 @@ func HTTPFilter(name string, config proto.Message) *hcm.HttpFilter {
 // networkRBACFilter returns the filter that enforces intentions on connections.
 func (t *translation) networkRBACFilter(r *intention.Rules) *listener.Filter {
 	return networkFilter("envoy.filters.network.rbac", &netrbac.RBAC{
-		Rules: RBACRules(r, t.Roots.TrustDomain, false, t.inboundPeers()...), StatPrefix: "connect_authz",
+		Rules: RBACRules(r, t.Roots.TrustDomain, false, t.exportedToPeers()...), StatPrefix: "connect_authz",
 	})
 }
 
@@ -176,7 +176,7 @@ func (t *translation) inboundHTTPFilter(name, protocol string, r *intention.Rule
 			}
 		}
 	}
-	m := httpConnectionManager(name, protocol, append(t.httpAuthFilters(r), clientIdentityMetadataFilter())...)
+	m := httpConnectionManager(name, protocol, append(t.buildJWTAndRBACFilters(r), clientIdentityMetadataFilter())...)
 	m.RouteSpecifier = &hcm.HttpConnectionManager_RouteConfig{RouteConfig: routes}
 	m.ForwardClientCertDetails = hcm.HttpConnectionManager_APPEND_FORWARD
 	m.SetCurrentClientCertDetails = &hcm.HttpConnectionManager_SetCurrentClientCertDetails{
@@ -231,7 +231,7 @@ func (t *translation) addExposedPathListeners() {
 		if e.LocalPathPort != p.LocalServicePort {
 			cluster = fmt.Sprintf("exposed_cluster_%d", e.LocalPathPort)
 			app := staticCluster(cluster, connectTimeout, TCPAddress(cmp.Or(p.LocalServiceAddress, "127.0.0.1"), e.LocalPathPort))
-			app.TypedExtensionProtocolOptions = protocolOptions(protocol)
+			app.TypedExtensionProtocolOptions = http2OptionsIfNeeded(protocol)
 			t.addResource(xds.Clusters, cluster, app)
 		}
 		path := "exposed_path_" + strings.Trim(strings.Map(func(r rune) rune {
@@ -250,7 +250,7 @@ func (t *translation) addExposedPathListeners() {
 		l := &listener.Listener{Name: name, Address: addr, TrafficDirection: core.TrafficDirection_INBOUND}
 		matches := []*listener.FilterChainMatch{nil}
 		if e.ParsedFromCheck {
-			matches = agentSourceMatches(t.AgentAddress)
+			matches = fromAgentFilterMatches(t.AgentAddress)
 		}
 		for _, match := range matches {
 			l.FilterChains = append(l.FilterChains, &listener.FilterChain{
@@ -261,12 +261,12 @@ func (t *translation) addExposedPathListeners() {
 	}
 }
 
-// agentSourceMatches matches connections from the agent's checks: from this host or, if the proxy has its own network,
+// fromAgentFilterMatches matches connections from the agent's checks: from this host or, if the proxy has its own network,
 // from the agent's address.
-func agentSourceMatches(address string) []*listener.FilterChainMatch {
+func fromAgentFilterMatches(agentIP string) []*listener.FilterChainMatch {
 	list := []*listener.FilterChainMatch{{SourceType: listener.FilterChainMatch_SAME_IP_OR_LOOPBACK}}
-	if isIP(address) {
-		list = append(list, &listener.FilterChainMatch{SourcePrefixRanges: []*core.CidrRange{singleIPRange(address)}})
+	if isIP(agentIP) {
+		list = append(list, &listener.FilterChainMatch{SourcePrefixRanges: []*core.CidrRange{singleIPRange(agentIP)}})
 	}
 	return list
 }
@@ -287,8 +287,8 @@ func tlsInspectorFilter() *listener.ListenerFilter {
 	}
 }
 
-// addOutboundListener adds a transparent proxy's listener, which receives all of the application's connections.
-func (t *translation) addOutboundListener(upstreams map[*proxycfg.Upstream]*translationResult) {
+// addTransparentProxyListener adds a transparent proxy's listener, which receives all of the application's connections.
+func (t *translation) addTransparentProxyListener(upstreams map[*proxycfg.Upstream]*translationResult) {
 	addr, addrName := listenerAddress("127.0.0.1", t.Registration.Proxy.OutboundPort(), "", "")
 	l := &listener.Listener{
 		Name:    "outbound_listener:" + addrName,
@@ -305,7 +305,7 @@ func (t *translation) addOutboundListener(upstreams map[*proxycfg.Upstream]*tran
 		if to == nil || len(u.VirtualAddresses) == 0 {
 			continue
 		}
-		l.FilterChains = append(l.FilterChains, t.addDestinationChains(u)...)
+		l.FilterChains = append(l.FilterChains, t.addExternalDestinationChains(u)...)
 		match := &listener.FilterChainMatch{}
 		for _, ip := range slices.Sorted(slices.Values(u.VirtualAddresses)) {
 			match.PrefixRanges = append(match.PrefixRanges, singleIPRange(ip))

@@ -11,10 +11,10 @@ import (
 	"github.com/ctl-sh/ctl/internal/mesh/xds"
 )
 
-// patchUpstreams replaces the resources of changed upstreams and shares all others with the last snapshot, because a
+// tryReplaceChangedUpstreams replaces the resources of changed upstreams and shares all others with the last snapshot, because a
 // proxy can have thousands of upstreams, of which only one has changed. It does nothing and returns false if anything
 // else has changed, or if resources are added or removed.
-func (x *Translator) patchUpstreams(s *proxycfg.Snapshot) bool {
+func (x *Translator) tryReplaceChangedUpstreams(s *proxycfg.Snapshot) bool {
 	last := x.snapshot
 	if last == nil || s.Gateway != nil || len(s.Upstreams) != len(last.Upstreams) || !s.EqualExceptUpstreams(last) {
 		return false
@@ -31,7 +31,7 @@ func (x *Translator) patchUpstreams(s *proxycfg.Snapshot) bool {
 			continue
 		}
 		t, old := x.translateUpstream(s, i), x.upstreams[from]
-		if !canReplaceInPlace(t, old) || s.Registration.Proxy.Mode == api.ProxyModeTransparent && !slices.Equal(u.VirtualAddresses, from.VirtualAddresses) {
+		if !sameNamesAndRouting(t, old) || s.Registration.Proxy.Mode == api.ProxyModeTransparent && !slices.Equal(u.VirtualAddresses, from.VirtualAddresses) {
 			return false
 		}
 		changes = append(changes, change{from, u, t})
@@ -60,13 +60,13 @@ func (x *Translator) patchUpstreams(s *proxycfg.Snapshot) bool {
 
 // translateUpstream translates the upstream at a snapshot index. If only its instances differ from the last snapshot,
 // it translates only those.
-func (x *Translator) translateUpstream(s *proxycfg.Snapshot, index int) *translationResult {
-	u := s.Upstreams[index]
-	if x.upstreams != nil && index < len(x.snapshot.Upstreams) {
-		from := x.snapshot.Upstreams[index]
+func (x *Translator) translateUpstream(s *proxycfg.Snapshot, upstreamPosition int) *translationResult {
+	u := s.Upstreams[upstreamPosition]
+	if x.upstreams != nil && upstreamPosition < len(x.snapshot.Upstreams) {
+		from := x.snapshot.Upstreams[upstreamPosition]
 		if old := x.upstreams[from]; onlyEndpointsDiffer(u, from) {
 			t := x.newTranslation(s)
-			if retranslateEndpoints(t, old, u); canReplaceInPlace(t.translationResult, old) {
+			if retranslateEndpoints(t, old, u); sameNamesAndRouting(t.translationResult, old) {
 				return t.translationResult
 			}
 		}
@@ -100,8 +100,8 @@ func retranslateEndpoints(t *translation, old *translationResult, u *proxycfg.Up
 	}
 }
 
-// canReplaceInPlace reports whether t has the same resource names and routing as an older translation of the upstream.
-func canReplaceInPlace(t, old *translationResult) bool {
+// sameNamesAndRouting reports whether t has the same resource names and routing as an older translation of the upstream.
+func sameNamesAndRouting(t, old *translationResult) bool {
 	if len(t.problems)+len(old.problems) > 0 || len(t.resources) != len(old.resources) || (t.route == nil) != (old.route == nil) {
 		return false
 	}

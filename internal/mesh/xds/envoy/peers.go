@@ -16,8 +16,8 @@ import (
 	"github.com/ctl-sh/ctl/internal/pki/spiffe"
 )
 
-// inboundPeers returns the peers that the proxied service is exported to, sorted by name.
-func (t *translation) inboundPeers() (all []*proxycfg.Peer) {
+// exportedToPeers returns the peers that the proxied service is exported to, sorted by name.
+func (t *translation) exportedToPeers() (all []*proxycfg.Peer) {
 	if t.Peers == nil || t.Registration.Kind != api.KindConnectProxy {
 		return nil
 	}
@@ -31,7 +31,7 @@ func (t *translation) inboundPeers() (all []*proxycfg.Peer) {
 
 // trustPeerRoots trusts the peers' roots, each only for its own trust domain.
 func (t *translation) trustPeerRoots(c *tls.CommonTlsContext) {
-	peers := t.inboundPeers()
+	peers := t.exportedToPeers()
 	if len(peers) == 0 {
 		return
 	}
@@ -46,7 +46,7 @@ func (t *translation) trustPeerRoots(c *tls.CommonTlsContext) {
 		roots := p.Roots.PEM
 		for _, o := range peers[i+1:] {
 			if same(o) {
-				roots = commonCertificates(roots, o.Roots.PEM)
+				roots = intersectPEMBundles(roots, o.Roots.PEM)
 			}
 		}
 		if roots != "" {
@@ -60,8 +60,8 @@ func (t *translation) trustPeerRoots(c *tls.CommonTlsContext) {
 	}}
 }
 
-// commonCertificates returns the certificates that are in both bundles, which have the form of proxycfg.Roots.PEM.
-func commonCertificates(a, b string) string {
+// intersectPEMBundles returns the certificates that are in both bundles, which have the form of proxycfg.Roots.PEM.
+func intersectPEMBundles(a, b string) string {
 	var both strings.Builder
 	for one := range strings.SplitAfterSeq(a, "-----END CERTIFICATE-----\n") {
 		if strings.Contains(b, one) {

@@ -63,7 +63,7 @@ func (p *Source) WatchResources(ctx context.Context, c *xds.Client, out *watchab
 				}
 				if current == nil {
 					// The cache may hold what another stream read before the token lost its permissions.
-					if err := p.authorizeToken(ctx, c.Token, s); err != nil {
+					if err := p.checkTokenCanProxyService(ctx, c.Token, s); err != nil {
 						return err
 					}
 				}
@@ -83,7 +83,7 @@ func (p *Source) WatchResources(ctx context.Context, c *xds.Client, out *watchab
 			select {
 			case <-changed:
 			case <-check.C:
-				if err := p.authorizeToken(ctx, c.Token, current); err != nil {
+				if err := p.checkTokenCanProxyService(ctx, c.Token, current); err != nil {
 					return err
 				}
 			case <-ctx.Done():
@@ -94,9 +94,9 @@ func (p *Source) WatchResources(ctx context.Context, c *xds.Client, out *watchab
 	return group.Wait()
 }
 
-// authorizeToken returns an error if the token is not, or no longer, allowed to act as the proxy's service. The
+// checkTokenCanProxyService returns an error if the token is not, or no longer, allowed to act as the proxy's service. The
 // snapshot cannot tell, because it remains valid when its token loses permissions.
-func (p *Source) authorizeToken(ctx context.Context, token string, s *proxycfg.Snapshot) error {
+func (p *Source) checkTokenCanProxyService(ctx context.Context, token string, s *proxycfg.Snapshot) error {
 	if s == nil {
 		return nil // without permission, there will be no snapshot
 	}

@@ -57,7 +57,7 @@ func RBACRules(r *intention.Rules, trustDomain string, isHTTP bool, peers ...*pr
 			}
 			continue
 		case len(i.Permissions) > 0:
-			matching = permissionsForAction(r, i.Permissions, exception)
+			matching = rbacPermissionsForAction(r, i.Permissions, exception)
 		case i.Action == exception && !needsToken:
 			all = append(all, from)
 			continue
@@ -151,10 +151,10 @@ func spiffeRegexPrincipal(expression string) *rbac.Principal {
 	}}}
 }
 
-// permissionsForAction matches the requests that an action applies to. The first matching permission wins, so each one
+// rbacPermissionsForAction matches the requests that an action applies to. The first matching permission wins, so each one
 // excludes those before it. Neither the default nor a later permission can allow a request that lacks the JWT that the
 // first one requires.
-func permissionsForAction(r *intention.Rules, all []*entry.Permission, action string) []*rbac.Permission {
+func rbacPermissionsForAction(r *intention.Rules, all []*entry.Permission, action string) []*rbac.Permission {
 	var list, preceding []*rbac.Permission
 	for _, p := range all {
 		one, decides := httpPermission(p.HTTP), p.Action
@@ -217,9 +217,9 @@ func httpPermission(h *entry.PermissionHTTP) *rbac.Permission {
 	if path.MatchPattern != nil {
 		rules = append(rules, &rbac.Permission{Rule: &rbac.Permission_UrlPath{UrlPath: &matcher.PathMatcher{Rule: &matcher.PathMatcher_Path{Path: path}}}})
 	}
-	headers := headerMatches(h.Header)
+	headers := buildHeaderMatchers(h.Header)
 	if len(h.Methods) > 0 {
-		headers = append(headers, methodMatch(h.Methods))
+		headers = append(headers, httpMethodMatcher(h.Methods))
 	}
 	for _, m := range headers {
 		rules = append(rules, &rbac.Permission{Rule: &rbac.Permission_Header{Header: m}})
@@ -252,8 +252,8 @@ func notPermission(rule *rbac.Permission) *rbac.Permission {
 	return &rbac.Permission{Rule: &rbac.Permission_NotRule{NotRule: rule}}
 }
 
-// headerMatches returns header matchers for routes and intentions.
-func headerMatches(all []entry.HeaderMatch) []*route.HeaderMatcher {
+// buildHeaderMatchers returns header matchers for routes and intentions.
+func buildHeaderMatchers(all []entry.HeaderMatch) []*route.HeaderMatcher {
 	var list []*route.HeaderMatcher
 	for i := range all {
 		h := &all[i]
@@ -281,8 +281,8 @@ func headerMatches(all []entry.HeaderMatch) []*route.HeaderMatcher {
 	return list
 }
 
-// methodMatch matches requests with one of the methods.
-func methodMatch(methods []string) *route.HeaderMatcher {
+// httpMethodMatcher matches requests with one of the methods.
+func httpMethodMatcher(methods []string) *route.HeaderMatcher {
 	return &route.HeaderMatcher{Name: ":method", HeaderMatchSpecifier: &route.HeaderMatcher_StringMatch{StringMatch: &matcher.StringMatcher{
 		MatchPattern: &matcher.StringMatcher_SafeRegex{SafeRegex: &matcher.RegexMatcher{Regex: strings.Join(methods, "|")}},
 	}}}

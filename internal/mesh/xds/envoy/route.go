@@ -72,8 +72,8 @@ func ChainRoutes(c *discochain.Chain) ([]*route.Route, error) {
 		one := &route.Route{Match: buildRouteMatch(r.Definition.Match), Action: &route.Route_Route{Route: action}}
 		if d := r.Definition.Destination; d != nil {
 			applyRouteDestination(action, d)
-			one.RequestHeadersToAdd, one.RequestHeadersToRemove = headerChanges(d.RequestHeaders)
-			one.ResponseHeadersToAdd, one.ResponseHeadersToRemove = headerChanges(d.ResponseHeaders)
+			one.RequestHeadersToAdd, one.RequestHeadersToRemove = toEnvoyHeaderChanges(d.RequestHeaders)
+			one.ResponseHeadersToAdd, one.ResponseHeadersToRemove = toEnvoyHeaderChanges(d.ResponseHeaders)
 		}
 		list = append(list, one)
 	}
@@ -81,10 +81,10 @@ func ChainRoutes(c *discochain.Chain) ([]*route.Route, error) {
 }
 
 // routeToChainNode returns the action that sends requests to a splitter or a resolver.
-func routeToChainNode(c *discochain.Chain, key string) (*route.RouteAction, error) {
-	n := c.Nodes[key]
+func routeToChainNode(c *discochain.Chain, nodeKey string) (*route.RouteAction, error) {
+	n := c.Nodes[nodeKey]
 	if n == nil {
-		return nil, fmt.Errorf("the discovery chain has no node %s", key)
+		return nil, fmt.Errorf("the discovery chain has no node %s", nodeKey)
 	}
 	action := &route.RouteAction{HashPolicy: hashPolicies(n.LoadBalancer)}
 	if n.Type == discochain.TypeResolver {
@@ -106,8 +106,8 @@ func routeToChainNode(c *discochain.Chain, key string) (*route.RouteAction, erro
 			Name: ClusterName(c, next.Resolver.Target), Weight: uint32Value(int(math.Round(float64(s.Weight) * 100))),
 		}
 		if d := s.Definition; d != nil {
-			one.RequestHeadersToAdd, one.RequestHeadersToRemove = headerChanges(d.RequestHeaders)
-			one.ResponseHeadersToAdd, one.ResponseHeadersToRemove = headerChanges(d.ResponseHeaders)
+			one.RequestHeadersToAdd, one.RequestHeadersToRemove = toEnvoyHeaderChanges(d.RequestHeaders)
+			one.ResponseHeadersToAdd, one.ResponseHeadersToRemove = toEnvoyHeaderChanges(d.ResponseHeaders)
 		}
 		weighted.Clusters = append(weighted.Clusters, one)
 	}
@@ -132,9 +132,9 @@ func buildRouteMatch(m *entry.RouteMatch) *route.RouteMatch {
 	if h.CaseInsensitive {
 		to.CaseSensitive = wrapperspb.Bool(false)
 	}
-	to.Headers = headerMatches(h.Header)
+	to.Headers = buildHeaderMatchers(h.Header)
 	if len(h.Methods) > 0 {
-		to.Headers = append(to.Headers, methodMatch(h.Methods))
+		to.Headers = append(to.Headers, httpMethodMatcher(h.Methods))
 	}
 	for _, q := range h.QueryParam {
 		one := &route.QueryParameterMatcher{Name: q.Name, QueryParameterMatchSpecifier: &route.QueryParameterMatcher_PresentMatch{PresentMatch: true}}
@@ -176,7 +176,7 @@ func applyRouteDestination(action *route.RouteAction, d *entry.RouteDestination)
 	}
 }
 
-func headerChanges(c *entry.HeaderChanges) (add []*core.HeaderValueOption, remove []string) {
+func toEnvoyHeaderChanges(c *entry.HeaderChanges) (add []*core.HeaderValueOption, remove []string) {
 	if c == nil {
 		return nil, nil
 	}

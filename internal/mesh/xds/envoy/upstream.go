@@ -60,9 +60,9 @@ func (t *translation) addUpstreamResources(u *proxycfg.Upstream) {
 func (t *translation) addUpstreamClusters(u *proxycfg.Upstream) {
 	switch {
 	case u.DestinationType == api.UpstreamTypePreparedQuery:
-		t.addQueryCluster(u)
+		t.addPreparedQueryCluster(u)
 	case u.Chain != nil:
-		t.addChainClusters(u)
+		t.addDiscoveryChainClusters(u)
 	}
 }
 
@@ -92,7 +92,7 @@ func (t *translation) buildUpstreamRouting(u *proxycfg.Upstream) *upstreamRoutin
 	var name string
 	routed := false
 	if u.DestinationType == api.UpstreamTypePreparedQuery {
-		name = t.queryClusterName(u)
+		name = t.preparedQueryClusterName(u)
 	} else {
 		if u.Chain == nil {
 			return nil
@@ -123,14 +123,14 @@ func (t *translation) buildUpstreamRouting(u *proxycfg.Upstream) *upstreamRoutin
 	return to
 }
 
-// queryClusterName returns the name of the cluster for a prepared query.
-func (t *translation) queryClusterName(u *proxycfg.Upstream) string {
+// preparedQueryClusterName returns the name of the cluster for a prepared query.
+func (t *translation) preparedQueryClusterName(u *proxycfg.Upstream) string {
 	return strings.Join([]string{u.DestinationName, "default", cmp.Or(u.Datacenter, t.Datacenter), "query", t.Roots.TrustDomain}, ".")
 }
 
-// addQueryCluster adds the cluster of a prepared query.
-func (t *translation) addQueryCluster(u *proxycfg.Upstream) {
-	name := t.queryClusterName(u)
+// addPreparedQueryCluster adds the cluster of a prepared query.
+func (t *translation) addPreparedQueryCluster(u *proxycfg.Upstream) {
+	name := t.preparedQueryClusterName(u)
 	to := &clusterTarget{name: name, endpoints: u.Endpoints[""], timeout: opaqueConfig(u.Config).getMilliseconds("connect_timeout_ms", connectTimeout)}
 	var identities []string
 	if to.endpoints != nil {

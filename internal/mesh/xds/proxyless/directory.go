@@ -79,14 +79,14 @@ func (d Directory) WriteFiles(s *proxycfg.Snapshot) error {
 		return err
 	}
 	return errors.Join(
-		d.writeFileAtomically(rootsFile, []byte(s.Roots.PEM)),
-		d.writeFileAtomically(certificateFile, []byte(s.Leaf.CertPEM+"\n"+s.Leaf.KeyPEM)),
-		d.writeFileAtomically(bootstrapFile, append(bootstrap, '\n')),
+		d.replaceFileIfChanged(rootsFile, []byte(s.Roots.PEM)),
+		d.replaceFileIfChanged(certificateFile, []byte(s.Leaf.CertPEM+"\n"+s.Leaf.KeyPEM)),
+		d.replaceFileIfChanged(bootstrapFile, append(bootstrap, '\n')),
 	)
 }
 
-// writeFileAtomically replaces a file, unless it already has these contents.
-func (d Directory) writeFileAtomically(name string, contents []byte) error {
+// replaceFileIfChanged replaces a file, unless it already has these contents.
+func (d Directory) replaceFileIfChanged(name string, contents []byte) error {
 	path := d.filePath(name)
 	if old, err := os.ReadFile(path); err == nil && string(old) == string(contents) {
 		return nil

@@ -57,7 +57,7 @@ func (p *Source) WatchResources(ctx context.Context, c *xds.Client, out *watchab
 		requested, renamed := c.Names.Watch()
 		names := requested[xds.Listeners]
 		for _, name := range names {
-			if isService(name) {
+			if isUpstreamListenerName(name) {
 				p.Watcher.RequestService(name)
 			}
 		}
@@ -80,8 +80,8 @@ func (p *Source) WatchResources(ctx context.Context, c *xds.Client, out *watchab
 	}
 }
 
-// isService reports whether a listener name refers to an upstream service.
-func isService(name string) bool {
+// isUpstreamListenerName reports whether a listener name refers to an upstream service.
+func isUpstreamListenerName(name string) bool {
 	return name != "" && !strings.HasPrefix(name, serverPrefix) && !strings.ContainsAny(name, "/?*")
 }
 
@@ -94,19 +94,19 @@ type translation struct {
 
 // translateSnapshot returns the resources for the listeners with the given names, and what could not be translated. Listeners of
 // services that are not known yet are missing.
-func translateSnapshot(s *proxycfg.Snapshot, names []string) (xds.Resources, []error) {
+func translateSnapshot(s *proxycfg.Snapshot, listenerNames []string) (xds.Resources, []error) {
 	t := &translation{Snapshot: s, resources: xds.Resources{}}
-	if s.Mesh != nil && s.Mesh.TLS != nil && (restrictsTLS(s.Mesh.TLS.Incoming) || restrictsTLS(s.Mesh.TLS.Outgoing)) {
+	if s.Mesh != nil && s.Mesh.TLS != nil && (isStricterThanGRPCDefaults(s.Mesh.TLS.Incoming) || isStricterThanGRPCDefaults(s.Mesh.TLS.Outgoing)) {
 		t.addProblem("TLSMinVersion and CipherSuites of the mesh config entry are not applied, because gRPC does not " +
 			"accept them: use a proxy to enforce them")
 	}
-	for _, name := range names {
+	for _, name := range listenerNames {
 		if address, ok := strings.CutPrefix(name, serverPrefix); ok {
-			t.addServerListener(name, address)
+			t.addGRPCServerListener(name, address)
 		}
 	}
 	for _, u := range s.Upstreams {
-		for _, name := range names {
+		for _, name := range listenerNames {
 			if u.DestinationName == name && u.Chain != nil {
 				t.addUpstreamResources(u)
 			}
@@ -115,8 +115,8 @@ func translateSnapshot(s *proxycfg.Snapshot, names []string) (xds.Resources, []e
 	return t.resources, t.problems
 }
 
-// restrictsTLS reports whether settings forbid something that gRPC allows. Its minimum version is TLS 1.2.
-func restrictsTLS(d *entry.MeshTLSDirection) bool {
+// isStricterThanGRPCDefaults reports whether settings forbid something that gRPC allows. Its minimum version is TLS 1.2.
+func isStricterThanGRPCDefaults(d *entry.MeshTLSDirection) bool {
 	return d != nil && (d.TLSMinVersion == "TLSv1_3" || len(d.CipherSuites) > 0)
 }
 

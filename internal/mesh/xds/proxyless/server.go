@@ -15,9 +15,9 @@ import (
 	"github.com/ctl-sh/ctl/internal/mesh/xds/envoy"
 )
 
-// addServerListener adds the listener for a server, which can use any address. It requires mesh certificates and
+// addGRPCServerListener adds the listener for a server, which can use any address. It requires mesh certificates and
 // applies the intentions to each RPC.
-func (t *translation) addServerListener(name, address string) {
+func (t *translation) addGRPCServerListener(name, address string) {
 	at, err := netip.ParseAddrPort(address)
 	if err != nil {
 		t.addProblem("the address of a server is invalid: %w", err)
@@ -25,7 +25,7 @@ func (t *translation) addServerListener(name, address string) {
 	}
 	rules := envoy.RBACRules(t.enforceableIntentions(), t.Roots.TrustDomain, true)
 	for _, p := range rules.GetPolicies() {
-		simplifyPermissions(p.GetPermissions())
+		useLegacyHeaderMatchers(p.GetPermissions())
 	}
 	manager := &hcm.HttpConnectionManager{
 		StatPrefix: "server",
@@ -59,16 +59,16 @@ func (t *translation) addServerListener(name, address string) {
 	})
 }
 
-// simplifyPermissions replaces matchers that old gRPC versions reject.
-func simplifyPermissions(all []*rbac.Permission) {
+// useLegacyHeaderMatchers replaces matchers that old gRPC versions reject.
+func useLegacyHeaderMatchers(all []*rbac.Permission) {
 	for _, p := range all {
 		switch r := p.GetRule().(type) {
 		case *rbac.Permission_Header:
-			simplifyHeader(r.Header)
+			toLegacyHeaderMatcher(r.Header)
 		case *rbac.Permission_NotRule:
-			simplifyPermissions([]*rbac.Permission{r.NotRule})
+			useLegacyHeaderMatchers([]*rbac.Permission{r.NotRule})
 		case *rbac.Permission_AndRules:
-			simplifyPermissions(r.AndRules.GetRules())
+			useLegacyHeaderMatchers(r.AndRules.GetRules())
 		default:
 		}
 	}

@@ -27,7 +27,7 @@ import (
 func (t *translation) addUpstreamResources(u *proxycfg.Upstream) {
 	name := u.DestinationName
 	for _, n := range u.Chain.Nodes {
-		if n.Resolver != nil && isPeer(u.Chain, n.Resolver.Target) {
+		if n.Resolver != nil && isPeerClusterTarget(u.Chain, n.Resolver.Target) {
 			t.addProblem("service %s: gRPC without a proxy cannot call other clusters", name)
 			return
 		}
@@ -39,7 +39,7 @@ func (t *translation) addUpstreamResources(u *proxycfg.Upstream) {
 	}
 	for _, r := range list {
 		for _, h := range r.GetMatch().GetHeaders() {
-			simplifyHeader(h)
+			toLegacyHeaderMatcher(h)
 		}
 		action := r.GetRoute()
 		if action.GetTimeout() != nil {
@@ -61,10 +61,10 @@ func (t *translation) addUpstreamResources(u *proxycfg.Upstream) {
 	}
 }
 
-// isPeer reports whether a target is in a peer cluster. Peers are reached through gateways, for which gRPC has no
+// isPeerClusterTarget reports whether a target is in a peer cluster. Peers are reached through gateways, for which gRPC has no
 // setting.
-func isPeer(c *discochain.Chain, id string) bool {
-	t := c.Targets[id]
+func isPeerClusterTarget(c *discochain.Chain, targetID string) bool {
+	t := c.Targets[targetID]
 	return t == nil || t.Peer != ""
 }
 
@@ -81,7 +81,7 @@ func (t *translation) addResolverCluster(u *proxycfg.Upstream, n *discochain.Nod
 	known := false
 	a := localityBuilder{used: map[netip.AddrPort]bool{}, ring: usesHashPolicy(n)}
 	for _, id := range targets {
-		if isPeer(u.Chain, id) {
+		if isPeerClusterTarget(u.Chain, id) {
 			t.addProblem("service %s: gRPC without a proxy cannot fail over to other clusters", u.DestinationName)
 			continue
 		}
@@ -133,7 +133,7 @@ type localityBuilder struct {
 //
 // gRPC ignores the weights of single instances unless it hashes, but respects those of localities. Instances of equal weight
 // therefore share one.
-func (a *localityBuilder) addTarget(target, datacenter string, e *proxycfg.Endpoints) (skipped []string) {
+func (a *localityBuilder) addTarget(target, datacenter string, e *proxycfg.Endpoints) (nonIPAddrs []string) {
 	weights := map[int][]*endpoint.LbEndpoint{}
 	for i := range e.Instances {
 		one := &e.Instances[i]
@@ -142,7 +142,7 @@ func (a *localityBuilder) addTarget(target, datacenter string, e *proxycfg.Endpo
 		}
 		ip, err := netip.ParseAddr(one.Address)
 		if err != nil {
-			skipped = append(skipped, one.Address)
+			nonIPAddrs = append(nonIPAddrs, one.Address)
 			continue
 		}
 		at := netip.AddrPortFrom(ip, uint16(one.Port)) // ports are validated at registration
@@ -178,14 +178,14 @@ func (a *localityBuilder) addTarget(target, datacenter string, e *proxycfg.Endpo
 	if len(weights) > 0 {
 		a.priority++ // they must not have gaps
 	}
-	return skipped
+	return nonIPAddrs
 }
 
-// simplifyHeader replaces a matcher that old gRPC versions reject with an equivalent one. They also compare names
+// toLegacyHeaderMatcher replaces a matcher that old gRPC versions reject with an equivalent one. They also compare names
 // verbatim with request headers, which are always lowercase, so any other name would never match.
 //
 //nolint:staticcheck // the deprecated fields are the purpose
-func simplifyHeader(h *route.HeaderMatcher) {
+func toLegacyHeaderMatcher(h *route.HeaderMatcher) {
 	h.Name = strings.ToLower(h.GetName())
 	text := h.GetStringMatch()
 	if text == nil || text.GetIgnoreCase() { // there is no other form for the latter
