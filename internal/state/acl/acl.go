@@ -68,8 +68,8 @@ func Module() store.Module {
 			keepOnRestore(newTable(TableRollout, func(*Rollout) string { return stateKey })),
 		},
 		Commands: []store.Command{
-			store.NewCommand(TypeStart, "acl.start", applyStart).WithFormat(2),
-			store.NewCommand(TypePhase, "acl.phase", applyPhase).WithFormat(2),
+			store.NewCommand(TypeStart, "acl.start", applyCreateBuiltIns).WithFormat(2),
+			store.NewCommand(TypePhase, "acl.phase", applyRolloutPhase).WithFormat(2),
 			store.NewCommand(TypeBootstrap, "acl.bootstrap", applyBootstrap).WithFormat(2),
 			store.NewCommand(TypePolicy, "acl.policy", applyPolicy).WithFormat(2),
 			store.NewCommand(TypeRole, "acl.role", applyRole).WithFormat(2),
@@ -78,7 +78,7 @@ func Module() store.Module {
 			store.NewCommand(TypeAuthMethod, "acl.auth-method", applyAuthMethod).WithFormat(2),
 			store.NewCommand(TypeBindingRule, "acl.binding-rule", applyBindingRule).WithFormat(2),
 			store.NewCommand(TypeLegacyReplicate, "acl.copy", applyReplicationBatch).WithFormat(4),
-			store.NewCommand(TypeReplicate, "acl.replicate", applyReplicate).WithFormat(6),
+			store.NewCommand(TypeReplicate, "acl.replicate", applyReplicationKeepingLinks).WithFormat(6),
 			store.NewCommand(TypeCASChange, "acl.checked", applyCASChange).WithFormat(4),
 		},
 	}
@@ -116,8 +116,8 @@ func hashSecret(secret string) string {
 
 // getRow returns a row and adds the channel that is closed when it changes to ws, which may be nil. The row is nil if there is
 // none.
-func getRow[Row any](ws store.WatchSet, tx *store.Txn, table, index, key string) (*Row, error) {
-	watch, row, err := tx.FirstWatch(table, index, key)
+func getRow[Row any](ws store.WatchSet, tx *store.Txn, table, indexName, key string) (*Row, error) {
+	watch, row, err := tx.FirstWatch(table, indexName, key)
 	if err != nil {
 		return nil, fmt.Errorf("read table %s: %w", table, err)
 	}
@@ -129,8 +129,8 @@ func getRow[Row any](ws store.WatchSet, tx *store.Txn, table, index, key string)
 }
 
 // listRows returns the rows of a table in the order of an index.
-func listRows[Row any](ws store.WatchSet, tx *store.Txn, table, index string) ([]*Row, query.Result, error) {
-	it, err := tx.Get(table, index)
+func listRows[Row any](ws store.WatchSet, tx *store.Txn, table, indexName string) ([]*Row, query.Result, error) {
+	it, err := tx.Get(table, indexName)
 	if err != nil {
 		return nil, query.Result{}, fmt.Errorf("read table %s: %w", table, err)
 	}
@@ -152,20 +152,20 @@ func WatchLinks(ws store.WatchSet, tx *store.Txn, res query.Result) (query.Resul
 	return res, nil
 }
 
-// queryRow is getRow with a query.Result.
-func queryRow[Row any](ws store.WatchSet, tx *store.Txn, table, index, key string) (*Row, query.Result, error) {
-	row, err := getRow[Row](ws, tx, table, index, key)
+// getRowWithResult is getRow with a query.Result.
+func getRowWithResult[Row any](ws store.WatchSet, tx *store.Txn, table, indexName, key string) (*Row, query.Result, error) {
+	row, err := getRow[Row](ws, tx, table, indexName, key)
 	return row, query.Result{Index: store.MaxIndex(tx, table), Found: row != nil}, err
 }
 
 // PolicyByID returns the policy with an ID, or nil.
 func PolicyByID(ws store.WatchSet, tx *store.Txn, id string) (*Policy, query.Result, error) {
-	return queryRow[Policy](ws, tx, TablePolicies, store.IndexID, id)
+	return getRowWithResult[Policy](ws, tx, TablePolicies, store.IndexID, id)
 }
 
 // PolicyByName returns the policy with a name, or nil.
 func PolicyByName(ws store.WatchSet, tx *store.Txn, name string) (*Policy, query.Result, error) {
-	return queryRow[Policy](ws, tx, TablePolicies, byName, strings.ToLower(name))
+	return getRowWithResult[Policy](ws, tx, TablePolicies, byName, strings.ToLower(name))
 }
 
 // Policies returns all policies by name.
@@ -175,12 +175,12 @@ func Policies(ws store.WatchSet, tx *store.Txn) ([]*Policy, query.Result, error)
 
 // RoleByID returns the role with an ID, or nil.
 func RoleByID(ws store.WatchSet, tx *store.Txn, id string) (*Role, query.Result, error) {
-	return queryRow[Role](ws, tx, TableRoles, store.IndexID, id)
+	return getRowWithResult[Role](ws, tx, TableRoles, store.IndexID, id)
 }
 
 // RoleByName returns the role with a name, or nil.
 func RoleByName(ws store.WatchSet, tx *store.Txn, name string) (*Role, query.Result, error) {
-	return queryRow[Role](ws, tx, TableRoles, byName, strings.ToLower(name))
+	return getRowWithResult[Role](ws, tx, TableRoles, byName, strings.ToLower(name))
 }
 
 // Roles returns all roles by name.
@@ -190,12 +190,12 @@ func Roles(ws store.WatchSet, tx *store.Txn) ([]*Role, query.Result, error) {
 
 // TokenByAccessor returns the token with an accessor, or nil.
 func TokenByAccessor(ws store.WatchSet, tx *store.Txn, accessor string) (*Token, query.Result, error) {
-	return queryRow[Token](ws, tx, TableTokens, store.IndexID, accessor)
+	return getRowWithResult[Token](ws, tx, TableTokens, store.IndexID, accessor)
 }
 
 // TokenBySecret returns the token with a secret, or nil.
 func TokenBySecret(ws store.WatchSet, tx *store.Txn, secret string) (*Token, query.Result, error) {
-	return queryRow[Token](ws, tx, TableTokens, bySecret, hashSecret(secret))
+	return getRowWithResult[Token](ws, tx, TableTokens, bySecret, hashSecret(secret))
 }
 
 // Tokens returns all tokens, including expired ones, sorted by accessor ID.
@@ -205,7 +205,7 @@ func Tokens(ws store.WatchSet, tx *store.Txn) ([]*Token, query.Result, error) {
 
 // AuthMethodByName returns the auth method with a name, or nil.
 func AuthMethodByName(ws store.WatchSet, tx *store.Txn, name string) (*AuthMethod, query.Result, error) {
-	return queryRow[AuthMethod](ws, tx, TableAuthMethods, store.IndexID, strings.ToLower(name))
+	return getRowWithResult[AuthMethod](ws, tx, TableAuthMethods, store.IndexID, strings.ToLower(name))
 }
 
 // AuthMethods returns all auth methods by name.
@@ -215,7 +215,7 @@ func AuthMethods(ws store.WatchSet, tx *store.Txn) ([]*AuthMethod, query.Result,
 
 // BindingRuleByID returns the binding rule with an ID, or nil.
 func BindingRuleByID(ws store.WatchSet, tx *store.Txn, id string) (*BindingRule, query.Result, error) {
-	return queryRow[BindingRule](ws, tx, TableBindingRules, store.IndexID, id)
+	return getRowWithResult[BindingRule](ws, tx, TableBindingRules, store.IndexID, id)
 }
 
 // BindingRules returns all binding rules by ID.

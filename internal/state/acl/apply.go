@@ -20,8 +20,8 @@ const (
 	AnonymousSecret = "anonymous"
 )
 
-// allResourcesRules returns the rules that grant a level for all resources.
-func allResourcesRules(level string) string {
+// rulesGrantingEverything returns the rules that grant a level for all resources.
+func rulesGrantingEverything(level string) string {
 	var b strings.Builder
 	for _, r := range []string{"acl", "keyring", "mesh", "operator", "peering"} {
 		b.WriteString(r + " = \"" + level + "\"\n")
@@ -39,8 +39,8 @@ func invalidf(format string, args ...any) error {
 
 func ensureBuiltInPolicies(tx *store.WriteTxn) error {
 	for _, p := range []Policy{
-		{ID: ManagementPolicy, Name: "global-management", Description: "Write access to everything", Rules: allResourcesRules("write")},
-		{ID: ReadOnlyPolicy, Name: "builtin/global-read-only", Description: "Read access to everything", Rules: allResourcesRules("read")},
+		{ID: ManagementPolicy, Name: "global-management", Description: "Write access to everything", Rules: rulesGrantingEverything("write")},
+		{ID: ReadOnlyPolicy, Name: "builtin/global-read-only", Description: "Read access to everything", Rules: rulesGrantingEverything("read")},
 	} {
 		old, _, err := PolicyByID(nil, tx.Txn, p.ID)
 		if err != nil {
@@ -57,8 +57,8 @@ func ensureBuiltInPolicies(tx *store.WriteTxn) error {
 	return nil
 }
 
-// applyStart creates the built-in objects that do not exist. It has no result.
-func applyStart(tx *store.WriteTxn, s *Start) (any, error) {
+// applyCreateBuiltIns creates the built-in objects that do not exist. It has no result.
+func applyCreateBuiltIns(tx *store.WriteTxn, s *Start) (any, error) {
 	if err := ensureBuiltInPolicies(tx); err != nil {
 		return nil, err
 	}
@@ -86,12 +86,12 @@ func applyStart(tx *store.WriteTxn, s *Start) (any, error) {
 	return nil, nil
 }
 
-// applyPhase applies a PhaseChange. It has no result.
-func applyPhase(tx *store.WriteTxn, c *PhaseChange) (any, error) {
+// applyRolloutPhase applies a PhaseChange. It has no result.
+func applyRolloutPhase(tx *store.WriteTxn, c *PhaseChange) (any, error) {
 	if c.Phase > Enforcing {
 		return nil, invalidf("unknown phase %d", c.Phase)
 	}
-	if _, err := applyStart(tx, &c.Start); err != nil {
+	if _, err := applyCreateBuiltIns(tx, &c.Start); err != nil {
 		return nil, err
 	}
 	return nil, tx.Put(TableRollout, &Rollout{c.Phase})
@@ -122,7 +122,7 @@ func applyBootstrap(tx *store.WriteTxn, b *Bootstrap) (any, error) {
 	if err := checkTokenIDsUnused(tx, &b.Token); err != nil {
 		return nil, err
 	}
-	if _, err := applyStart(tx, &Start{Time: b.Token.Created}); err != nil { // a new leader accepts requests before it has applied Start
+	if _, err := applyCreateBuiltIns(tx, &Start{Time: b.Token.Created}); err != nil { // a new leader accepts requests before it has applied Start
 		return nil, err
 	}
 	if err := tx.Put(TableState, &State{Bootstrapped: tx.Index}); err != nil {
@@ -146,7 +146,7 @@ func applyPolicy(tx *store.WriteTxn, c *PolicyChange) (any, error) {
 		case builtin:
 			return nil, invalidf("Delete operation not permitted on the builtin %s policy", old.Name)
 		}
-		if err := removeLinks(tx, func(g *Grants) *[]Link { return &g.Policies }, p.ID); err != nil {
+		if err := unlinkFromRolesAndTokens(tx, func(g *Grants) *[]Link { return &g.Policies }, p.ID); err != nil {
 			return nil, err
 		}
 		return nil, tx.Remove(TablePolicies, old)
@@ -213,8 +213,8 @@ func applyCASChange(tx *store.WriteTxn, c *CASChange) (any, error) {
 	}
 }
 
-// removeLinks removes id from the links that linksOf selects in every role and token.
-func removeLinks(tx *store.WriteTxn, linksOf func(*Grants) *[]Link, id string) error {
+// unlinkFromRolesAndTokens removes id from the links that linksOf selects in every role and token.
+func unlinkFromRolesAndTokens(tx *store.WriteTxn, linksOf func(*Grants) *[]Link, id string) error {
 	cut := func(g Grants) (Grants, bool) {
 		links := linksOf(&g)
 		rest := slices.DeleteFunc(slices.Clone(*links), func(l Link) bool { return l.ID == id })
@@ -264,7 +264,7 @@ func applyRole(tx *store.WriteTxn, c *RoleChange) (any, error) {
 		if old == nil {
 			return nil, nil
 		}
-		if err := removeLinks(tx, func(g *Grants) *[]Link { return &g.Roles }, r.ID); err != nil {
+		if err := unlinkFromRolesAndTokens(tx, func(g *Grants) *[]Link { return &g.Roles }, r.ID); err != nil {
 			return nil, err
 		}
 		return nil, tx.Remove(TableRoles, old)

@@ -65,8 +65,8 @@ func (e *ExpandedToken) addPolicy(p *Policy) {
 }
 
 // syntheticPolicy returns the policy generated for an identity or template.
-func syntheticPolicy(kind, name, text string, datacenters []string) *Policy {
-	p := &Policy{Description: "synthetic policy for " + kind + " \"" + name + "\"", Rules: text, Datacenters: datacenters}
+func syntheticPolicy(kind, name, rulesText string, datacenters []string) *Policy {
+	p := &Policy{Description: "synthetic policy for " + kind + " \"" + name + "\"", Rules: rulesText, Datacenters: datacenters}
 	p.ID = hex.EncodeToString(jsonDigest(p)[:16])
 	p.Name = "synthetic-policy-" + p.ID
 	return p

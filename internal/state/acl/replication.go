@@ -72,7 +72,7 @@ func ReplicationIndex(tx *store.Txn, table string) (store.Index, error) {
 
 func collectReplicatedRows[Row any](
 	ws store.WatchSet, tx *store.Txn, list func(store.WatchSet, *store.Txn) ([]*Row, query.Result, error), convert func(Row) (key string, row codec.Message),
-	index func(*Row) store.Index,
+	modifyIndexOf func(*Row) store.Index,
 ) ([]ReplicatedRow, error) {
 	rows, _, err := list(ws, tx)
 	if err != nil {
@@ -81,7 +81,7 @@ func collectReplicatedRows[Row any](
 	all := make([]ReplicatedRow, 0, len(rows))
 	for _, r := range rows {
 		if key, row := convert(*r); row != nil {
-			all = append(all, ReplicatedRow{key, index(r), row})
+			all = append(all, ReplicatedRow{key, modifyIndexOf(r), row})
 		}
 	}
 	return all, nil
@@ -119,10 +119,10 @@ func replicatedAuthMethods(ws store.WatchSet, tx *store.Txn) ([]ReplicatedRow, e
 	return all, nil
 }
 
-// applyReplicate is like applyReplicationBatch, but keeps the links to policies and roles that it removes. A restore in
+// applyReplicationKeepingLinks is like applyReplicationBatch, but keeps the links to policies and roles that it removes. A restore in
 // the primary datacenter may bring those back, and nothing would bring back the links of local tokens. Readers ignore
 // dangling links.
-func applyReplicate(tx *store.WriteTxn, c *ReplicationBatch) (any, error) {
+func applyReplicationKeepingLinks(tx *store.WriteTxn, c *ReplicationBatch) (any, error) {
 	var others []RemovedRow
 	for _, r := range c.Removed {
 		if r.IsUndeletable() || r.Table != TablePolicies && r.Table != TableRoles {
@@ -267,13 +267,13 @@ func putReplicatedAuthMethod(tx *store.WriteTxn, c *MethodWithRules) error {
 	return nil
 }
 
-func removeBindingRules(tx *store.WriteTxn, method string) error {
+func removeBindingRules(tx *store.WriteTxn, authMethod string) error {
 	bindings, _, err := BindingRules(nil, tx.Txn)
 	if err != nil {
 		return err
 	}
 	for _, r := range bindings {
-		if strings.EqualFold(r.AuthMethod, method) {
+		if strings.EqualFold(r.AuthMethod, authMethod) {
 			if err := tx.Remove(TableBindingRules, r); err != nil {
 				return err
 			}

@@ -34,12 +34,12 @@ func validateName(kind, name string, valid func(string) bool) error {
 }
 
 // validateGrants checks the identities and templates of a role or token; kind names the object in errors.
-func validateGrants(g Grants, kind string, local bool) error {
+func validateGrants(g Grants, kind string, isLocalToken bool) error {
 	for _, s := range g.ServiceIdentities {
 		switch {
 		case s.ServiceName == "":
 			return invalidf("Service identity is missing the service name field on this %s", kind)
-		case local && len(s.Datacenters) > 0:
+		case isLocalToken && len(s.Datacenters) > 0:
 			return invalidf("Service identity %q cannot specify a list of datacenters on a local token", s.ServiceName)
 		case !names.ValidIdentity(s.ServiceName):
 			return invalidf("Service identity %q has an invalid name. Only lowercase alphanumeric characters, '-' and '_' are allowed", s.ServiceName)

@@ -40,9 +40,9 @@ func Module() store.Module {
 		},
 		Commands: []store.Command{
 			store.NewCommand(TypeInstallRoot, "ca.install", applyInstallRoot),
-			store.NewCommand(TypeChange, "ca.change", applyChange),
+			store.NewCommand(TypeChange, "ca.change", applySettingsChange),
 			store.NewCommand(TypeAllocateSerial, "ca.take", applyAllocateSerial),
-			store.NewCommand(TypePrune, "ca.prune", applyPrune),
+			store.NewCommand(TypePrune, "ca.prune", applyPruneRoots),
 			store.NewCommand(TypeAdoptRoots, "ca.adopt", applyAdoptRoots).WithFormat(3),
 		},
 		// Certificates that were signed after the backup are still in use. Each serial number took a log entry, so the
@@ -110,8 +110,8 @@ func applyInstallRoot(tx *store.WriteTxn, c *InstallRoot) (any, error) {
 	return nil, tx.Put(tableKeys, &Key{RootID: root.ID, PEM: c.Key})
 }
 
-// applyChange stores settings that do not need a new root.
-func applyChange(tx *store.WriteTxn, c *Change) (any, error) {
+// applySettingsChange stores settings that do not need a new root.
+func applySettingsChange(tx *store.WriteTxn, c *Change) (any, error) {
 	root, err := getActiveRoot(nil, tx.Txn)
 	if err != nil {
 		return nil, err
@@ -164,9 +164,9 @@ func applyAllocateSerial(tx *store.WriteTxn, c *AllocateSerial) (any, error) {
 	return AllocatedSerial{next.Serial, tx.Index}, tx.Put(tableSerial, &next)
 }
 
-// applyPrune deletes roots, and the certificates that they cross-signed for later roots. The active root is never
+// applyPruneRoots deletes roots, and the certificates that they cross-signed for later roots. The active root is never
 // deleted. Its result is the number of deleted roots.
-func applyPrune(tx *store.WriteTxn, c *Prune) (any, error) {
+func applyPruneRoots(tx *store.WriteTxn, c *Prune) (any, error) {
 	dropped := 0
 	for _, id := range c.IDs {
 		row, err := tx.First(TableRoots, store.IndexID, id)
@@ -184,12 +184,12 @@ func applyPrune(tx *store.WriteTxn, c *Prune) (any, error) {
 	if dropped == 0 {
 		return 0, nil
 	}
-	return dropped, trimIntermediates(tx)
+	return dropped, dropOrphanedIntermediates(tx)
 }
 
-// trimIntermediates removes the active root's cross-signed certificates whose issuers are no longer stored. In a
+// dropOrphanedIntermediates removes the active root's cross-signed certificates whose issuers are no longer stored. In a
 // secondary datacenter, the next AdoptRoots does this.
-func trimIntermediates(tx *store.WriteTxn) error {
+func dropOrphanedIntermediates(tx *store.WriteTxn) error {
 	roots, _, err := Roots(nil, tx.Txn)
 	if err != nil {
 		return err
@@ -198,7 +198,7 @@ func trimIntermediates(tx *store.WriteTxn) error {
 		if !r.Active || r.Signing != "" {
 			continue
 		}
-		kept := trustedIntermediates(r, roots)
+		kept := intermediatesWithStoredIssuers(r, roots)
 		if len(kept) == len(r.Intermediates) {
 			return nil
 		}
@@ -209,8 +209,8 @@ func trimIntermediates(tx *store.WriteTxn) error {
 	return nil
 }
 
-// trustedIntermediates returns the leading intermediates of r whose issuers are among roots.
-func trustedIntermediates(r *Root, roots []*Root) []string {
+// intermediatesWithStoredIssuers returns the leading intermediates of r whose issuers are among roots.
+func intermediatesWithStoredIssuers(r *Root, roots []*Root) []string {
 	for i, text := range r.Intermediates {
 		issuer, err := issuerKeyID(text)
 		if err != nil {

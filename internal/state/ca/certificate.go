@@ -80,8 +80,8 @@ var authorityKeyIdentifier = asn1.ObjectIdentifier{2, 5, 29, 35}
 
 // issuerKeyID returns the ID of the key that signed a PEM certificate, formatted by KeyID; "" if the certificate does
 // not name it.
-func issuerKeyID(text string) (string, error) {
-	der, err := DecodeCertificate(text)
+func issuerKeyID(certPEM string) (string, error) {
+	der, err := DecodeCertificate(certPEM)
 	if err != nil {
 		return "", err
 	}

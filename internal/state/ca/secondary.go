@@ -18,7 +18,7 @@ func applyAdoptRoots(tx *store.WriteTxn, c *AdoptRoots) (any, error) {
 	if rootID(old) != c.Replaces {
 		return nil, rootChangedError(c.Replaces, rootID(old))
 	}
-	next, err := c.activeRoot()
+	next, err := c.validateAndGetActiveRoot()
 	if err != nil {
 		return nil, err
 	}
@@ -45,14 +45,14 @@ func applyAdoptRoots(tx *store.WriteTxn, c *AdoptRoots) (any, error) {
 	if err := c.retireRoots(tx, stored, next.ID, formerClusterID); err != nil {
 		return nil, err
 	}
-	if err := c.putRoots(tx, stored); err != nil || c.Key == "" {
+	if err := c.putActiveAndNewRoots(tx, stored); err != nil || c.Key == "" {
 		return nil, err
 	}
 	return nil, tx.Put(tableKeys, &Key{RootID: next.ID, PEM: c.Key})
 }
 
-// activeRoot returns the root that will sign.
-func (c *AdoptRoots) activeRoot() (*Root, error) {
+// validateAndGetActiveRoot returns the root that will sign.
+func (c *AdoptRoots) validateAndGetActiveRoot() (*Root, error) {
 	i := slices.IndexFunc(c.Roots, func(r Root) bool { return r.Active })
 	if i < 0 || c.ClusterID == "" || c.Roots[i].ID == "" || c.Roots[i].Signing == "" ||
 		slices.ContainsFunc(c.Roots[i+1:], func(r Root) bool { return r.Active }) {
@@ -83,8 +83,8 @@ func (c *AdoptRoots) retireRoots(tx *store.WriteTxn, stored []*Root, nextID, for
 	return nil
 }
 
-// putRoots stores the active root, and any other root that is not stored yet.
-func (c *AdoptRoots) putRoots(tx *store.WriteTxn, stored []*Root) error {
+// putActiveAndNewRoots stores the active root, and any other root that is not stored yet.
+func (c *AdoptRoots) putActiveAndNewRoots(tx *store.WriteTxn, stored []*Root) error {
 	for _, r := range c.Roots {
 		i := slices.IndexFunc(stored, func(l *Root) bool { return l.ID == r.ID })
 		if i >= 0 && !r.Active {

@@ -164,9 +164,9 @@ func sortedKeys(m map[string]any) []string {
 	return names
 }
 
-func hasField(m map[string]any, folded string) bool {
+func hasField(m map[string]any, normalizedName string) bool {
 	for n := range m {
-		if normalizeFieldName(n) == folded {
+		if normalizeFieldName(n) == normalizedName {
 			return true
 		}
 	}

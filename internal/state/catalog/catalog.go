@@ -78,10 +78,10 @@ func Module() store.Module {
 				return removeInstanceChecks(tx, row.(*Service))
 			}},
 			{Name: "catalog.heads-of-service", Table: TableServices, OnDelete: func(tx *store.WriteTxn, row any) error {
-				return bumpInstanceIndexes(tx, row.(*Service))
+				return bumpInstanceWatchIndexes(tx, row.(*Service))
 			}},
 			{Name: "catalog.heads-of-check", Table: TableChecks, OnDelete: func(tx *store.WriteTxn, row any) error {
-				return bumpCheckIndexes(tx, row.(*Check))
+				return bumpCheckWatchIndexes(tx, row.(*Check))
 			}},
 		},
 	}
@@ -101,7 +101,7 @@ func removeRowsOnNode[Row any](tx *store.WriteTxn, table, node string) error {
 }
 
 func removeInstanceChecks(tx *store.WriteTxn, s *Service) error {
-	checks, err := instanceChecks(tx.Txn, s.Node, s.ID)
+	checks, err := instanceOrNodeChecks(tx.Txn, s.Node, s.ID)
 	if err != nil {
 		return err
 	}
@@ -148,7 +148,7 @@ func putNode(tx *store.WriteTxn, r *Registration) error {
 		return nil
 	}
 	if n.ID != "" {
-		if err := claimNodeName(tx, &n, old); err != nil {
+		if err := checkNameAndRemoveRenamed(tx, &n, old); err != nil {
 			return err
 		}
 	}
@@ -165,19 +165,19 @@ func putNode(tx *store.WriteTxn, r *Registration) error {
 	if err := nodeIndex.bump(tx, n.Node); err != nil {
 		return err
 	}
-	return bumpNodeServiceIndexes(tx, n.Node)
+	return bumpWatchIndexesOnNode(tx, n.Node)
 }
 
-// claimNodeName makes n's name available. If n's ID is registered under another name, that row is deleted. If another
+// checkNameAndRemoveRenamed makes n's name available. If n's ID is registered under another name, that row is deleted. If another
 // node has the name, the registration is rejected while that node is healthy.
-func claimNodeName(tx *store.WriteTxn, n, holder *Node) error {
-	if holder != nil && holder.ID != "" && !strings.EqualFold(holder.ID, n.ID) {
-		healthy, err := tx.First(TableChecks, store.IndexID, strings.ToLower(holder.Node), api.SerfHealthCheckID)
+func checkNameAndRemoveRenamed(tx *store.WriteTxn, n, nameHolder *Node) error {
+	if nameHolder != nil && nameHolder.ID != "" && !strings.EqualFold(nameHolder.ID, n.ID) {
+		healthy, err := tx.First(TableChecks, store.IndexID, strings.ToLower(nameHolder.Node), api.SerfHealthCheckID)
 		if err != nil {
-			return fmt.Errorf("get health of node %s: %w", holder.Node, err)
+			return fmt.Errorf("get health of node %s: %w", nameHolder.Node, err)
 		}
 		if healthy != nil && healthy.(*Check).Status != api.Critical {
-			return failure.Newf(failure.Invalid, "Node name %s is reserved by node %s with name %s (%s)", n.Node, holder.ID, holder.Node, holder.Address)
+			return failure.Newf(failure.Invalid, "Node name %s is reserved by node %s with name %s (%s)", n.Node, nameHolder.ID, nameHolder.Node, nameHolder.Address)
 		}
 	}
 	row, err := NodeByID(tx.Txn, n.ID)
@@ -191,7 +191,7 @@ func claimNodeName(tx *store.WriteTxn, n, holder *Node) error {
 }
 
 func putService(tx *store.WriteTxn, s *Service) error {
-	if err := clearRemoval(tx, &Removed{Node: s.Node, ServiceID: s.ID}); err != nil {
+	if err := deleteRemovalRecord(tx, &Removed{Node: s.Node, ServiceID: s.ID}); err != nil {
 		return err
 	}
 	old, err := ServiceByID(tx.Txn, s.Node, s.ID)
@@ -209,18 +209,18 @@ func putService(tx *store.WriteTxn, s *Service) error {
 		return err
 	}
 	if old != nil {
-		if err := updateAfterServiceChange(tx, old, s); err != nil {
+		if err := propagateServiceChange(tx, old, s); err != nil {
 			return err
 		}
 	}
-	return bumpInstanceIndexes(tx, s)
+	return bumpInstanceWatchIndexes(tx, s)
 }
 
-// updateAfterServiceChange completes the change of an instance from old to s: it updates the service name in its
+// propagateServiceChange completes the change of an instance from old to s: it updates the service name in its
 // checks, and bumps the watch indexes for the previous name.
-func updateAfterServiceChange(tx *store.WriteTxn, old, s *Service) error {
+func propagateServiceChange(tx *store.WriteTxn, old, s *Service) error {
 	if old.Service != s.Service {
-		checks, err := instanceChecks(tx.Txn, s.Node, s.ID)
+		checks, err := instanceOrNodeChecks(tx.Txn, s.Node, s.ID)
 		if err != nil {
 			return err
 		}
@@ -237,12 +237,12 @@ func updateAfterServiceChange(tx *store.WriteTxn, old, s *Service) error {
 			}
 		}
 	}
-	return bumpServiceIndexes(tx, old)
+	return bumpServiceWatchIndexes(tx, old)
 }
 
 // putCheck stores a check. If the status has changed, Since is the time of the log entry.
 func putCheck(tx *store.WriteTxn, c *Check) error {
-	if err := clearRemoval(tx, &Removed{Node: c.Node, CheckID: c.CheckID}); err != nil {
+	if err := deleteRemovalRecord(tx, &Removed{Node: c.Node, CheckID: c.CheckID}); err != nil {
 		return err
 	}
 	if c.ServiceID != "" {
@@ -276,11 +276,11 @@ func putCheck(tx *store.WriteTxn, c *Check) error {
 		return err
 	}
 	if old != nil && old.ServiceID != c.ServiceID {
-		if err := bumpCheckIndexes(tx, old); err != nil {
+		if err := bumpCheckWatchIndexes(tx, old); err != nil {
 			return err
 		}
 	}
-	return bumpCheckIndexes(tx, c)
+	return bumpCheckWatchIndexes(tx, c)
 }
 
 // applyDeregister applies a Removal. Its result is whether the node's agent must be notified.
@@ -306,5 +306,5 @@ func Deregister(tx *store.WriteTxn, r *Removal) (notify bool, err error) {
 	if !r.Remember || table == TableNodes {
 		return false, nil
 	}
-	return recordRemoval(tx, r)
+	return recordRemovalForAgent(tx, r)
 }

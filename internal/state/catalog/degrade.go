@@ -14,7 +14,7 @@ import (
 func DegradedCheck(tx *store.Txn, report *Check) (*Check, error) {
 	old, err := CheckByID(tx, report.Node, report.CheckID)
 	if old == nil && err == nil && report.CheckID == api.ServiceMaintenanceCheckPrefix+report.ServiceID {
-		old, err = passingMaintenanceCheck(tx, report)
+		old, err = newPassingMaintenanceCheck(tx, report)
 	}
 	if old == nil || old.ServiceID != report.ServiceID || old.ServiceName != report.ServiceName {
 		return nil, err
@@ -28,8 +28,8 @@ func DegradedCheck(tx *store.Txn, report *Check) (*Check, error) {
 	return &c, nil
 }
 
-// passingMaintenanceCheck returns a passing maintenance check for the service of report, or nil if there is no such service.
-func passingMaintenanceCheck(tx *store.Txn, report *Check) (*Check, error) {
+// newPassingMaintenanceCheck returns a passing maintenance check for the service of report, or nil if there is no such service.
+func newPassingMaintenanceCheck(tx *store.Txn, report *Check) (*Check, error) {
 	s, err := ServiceByID(tx, report.Node, report.ServiceID)
 	if s == nil {
 		return nil, err

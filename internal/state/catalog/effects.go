@@ -77,7 +77,7 @@ func (e *Effects) add(owner, requested Owner) {
 	e.list = append(e.list, Effect{Owner: owner, Requested: requested})
 }
 
-func (e *Effects) addNamed(owner Owner) { e.add(owner, owner) }
+func (e *Effects) addRequestedOwner(owner Owner) { e.add(owner, owner) }
 
 func (e *Effects) addMissing(owner, requested Owner) {
 	e.list = append(e.list, Effect{
@@ -87,8 +87,8 @@ func (e *Effects) addMissing(owner, requested Owner) {
 	})
 }
 
-// addInstance adds the owners of a stored service instance: its service, and the one whose traffic it receives.
-func (e *Effects) addInstance(s *Service, requested Owner) {
+// addInstanceOwners adds the owners of a stored service instance: its service, and the one whose traffic it receives.
+func (e *Effects) addInstanceOwners(s *Service, requested Owner) {
 	e.add(serviceOwner(s.Service), requested)
 	if destination := s.MeshServiceName(); destination != "" {
 		e.add(serviceOwner(destination), requested)
@@ -129,7 +129,7 @@ func (e *Effects) Register(r *Registration) {
 	case old == nil || !r.SkipNodeUpdate && !old.equal(&r.Node):
 		e.ChangeNode(&r.Node)
 	case len(e.list) == 0: // its success would reveal that the node exists
-		e.addNamed(nodeOwner(r.Node.Node))
+		e.addRequestedOwner(nodeOwner(r.Node.Node))
 	}
 }
 
@@ -138,7 +138,7 @@ func (e *Effects) Deregister(r *Removal) {
 	switch {
 	case r.ServiceID != "":
 		if s := e.lookupService(r.Node, r.ServiceID); s != nil {
-			e.addInstance(s, serviceOwner(r.ServiceID))
+			e.addInstanceOwners(s, serviceOwner(r.ServiceID))
 		} else {
 			e.addMissing(nodeOwner(r.Node), serviceOwner(r.ServiceID))
 		}
@@ -153,7 +153,7 @@ func (e *Effects) Deregister(r *Removal) {
 // of another one deletes the other one.
 func (e *Effects) ChangeNode(n *Node) {
 	if n.Node != "" || n.ID == "" {
-		e.addNamed(nodeOwner(n.Node))
+		e.addRequestedOwner(nodeOwner(n.Node))
 	}
 	if n.ID == "" {
 		return
@@ -170,24 +170,24 @@ func (e *Effects) ChangeNode(n *Node) {
 
 // PutService adds the effects of writing a service instance, which replaces the one with the same ID.
 func (e *Effects) PutService(node string, s *Service) {
-	e.addNamed(serviceOwner(s.Service))
+	e.addRequestedOwner(serviceOwner(s.Service))
 	if destination := s.MeshServiceName(); destination != "" {
-		e.addNamed(serviceOwner(destination))
+		e.addRequestedOwner(serviceOwner(destination))
 	}
 	id := cmp.Or(s.ID, s.Service)
 	if old := e.lookupService(node, id); old != nil {
-		e.addInstance(old, serviceOwner(id))
+		e.addInstanceOwners(old, serviceOwner(id))
 	}
 }
 
 // DeleteService adds the effects of deleting the service instance with the ID of s or, without one, with its name as ID.
 func (e *Effects) DeleteService(node string, s *Service) {
 	if s.Service != "" {
-		e.addNamed(serviceOwner(s.Service))
+		e.addRequestedOwner(serviceOwner(s.Service))
 	}
 	id := cmp.Or(s.ID, s.Service)
 	if old := e.lookupService(node, id); old != nil {
-		e.addInstance(old, serviceOwner(id))
+		e.addInstanceOwners(old, serviceOwner(id))
 	} else if s.Service == "" {
 		e.addMissing(serviceOwner(id), serviceOwner(id))
 	}
@@ -197,15 +197,15 @@ func (e *Effects) DeleteService(node string, s *Service) {
 // instance that is written in the same step, or nil.
 func (e *Effects) PutCheck(node string, c *Check, registered *Service) {
 	if registered == nil || registered.ID != c.ServiceID {
-		e.addCheckTarget(node, c.ServiceID)
+		e.addNewCheckOwner(node, c.ServiceID)
 	}
 	id := cmp.Or(c.CheckID, c.Name)
 	// These IDs have a meaning whatever the check is attached to. For example, the leader deregisters a node with a
 	// serfHealth check that is not a gossip member.
 	if id == api.SerfHealthCheckID || id == api.NodeMaintenanceCheckID {
-		e.addNamed(nodeOwner(node))
+		e.addRequestedOwner(nodeOwner(node))
 	} else if serviceID, ok := strings.CutPrefix(id, api.ServiceMaintenanceCheckPrefix); ok && serviceID != c.ServiceID {
-		e.addCheckTarget(node, serviceID)
+		e.addNewCheckOwner(node, serviceID)
 	}
 	if owner, ok := e.lookupCheckOwner(node, id); ok {
 		requested := owner
@@ -216,10 +216,10 @@ func (e *Effects) PutCheck(node string, c *Check, registered *Service) {
 	}
 }
 
-// addCheckTarget adds the owner of a new check: the service of the instance with serviceID or, without one, the node.
-func (e *Effects) addCheckTarget(node, serviceID string) {
+// addNewCheckOwner adds the owner of a new check: the service of the instance with serviceID or, without one, the node.
+func (e *Effects) addNewCheckOwner(node, serviceID string) {
 	if serviceID == "" {
-		e.addNamed(nodeOwner(node))
+		e.addRequestedOwner(nodeOwner(node))
 	} else if s := e.lookupService(node, serviceID); s != nil {
 		e.add(serviceOwner(s.Service), serviceOwner(serviceID))
 	} else {

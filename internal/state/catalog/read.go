@@ -209,11 +209,11 @@ func InstanceHealths(tx *store.Txn, t Target) ([]Health, error) {
 	}
 	healths := make([]Health, len(instances))
 	for i, in := range instances {
-		nodeChecks, err := instanceChecks(tx, in.Service.Node, "")
+		nodeChecks, err := instanceOrNodeChecks(tx, in.Service.Node, "")
 		if err != nil {
 			return nil, err
 		}
-		serviceChecks, err := instanceChecks(tx, in.Service.Node, in.Service.ID)
+		serviceChecks, err := instanceOrNodeChecks(tx, in.Service.Node, in.Service.ID)
 		if err != nil {
 			return nil, err
 		}
@@ -256,16 +256,16 @@ func ServiceByID(tx *store.Txn, node, id string) (*Service, error) {
 	return row.(*Service), nil
 }
 
-// instanceChecks returns the checks of a service instance, or the node-level checks if service is "".
-func instanceChecks(tx *store.Txn, node, service string) ([]*Check, error) {
-	return listRowsByIndex[Check](tx, TableChecks, byInstance, nodeScopedKey(node, service))
+// instanceOrNodeChecks returns the checks of a service instance, or the node-level checks if service is "".
+func instanceOrNodeChecks(tx *store.Txn, node, serviceID string) ([]*Check, error) {
+	return listRowsByIndex[Check](tx, TableChecks, byInstance, nodeScopedKey(node, serviceID))
 }
 
 // listRowsByIndex returns the rows whose first key component in a pair index equals first.
-func listRowsByIndex[Row any](tx *store.Txn, table, index, first string) ([]*Row, error) {
-	it, err := tx.Get(table, index+"_prefix", first)
+func listRowsByIndex[Row any](tx *store.Txn, table, indexName, firstKeyPart string) ([]*Row, error) {
+	it, err := tx.Get(table, indexName+"_prefix", firstKeyPart)
 	if err != nil {
-		return nil, fmt.Errorf("list %s by %s %q: %w", table, index, first, err)
+		return nil, fmt.Errorf("list %s by %s %q: %w", table, indexName, firstKeyPart, err)
 	}
 	return store.Collect[Row](it), nil
 }

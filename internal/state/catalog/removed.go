@@ -19,9 +19,9 @@ func (r *Removed) objectKey() string {
 	return "c" + r.CheckID
 }
 
-// recordRemoval records a removal for the node's agent, and reports whether there is such an agent. A node that is
+// recordRemovalForAgent records a removal for the node's agent, and reports whether there is such an agent. A node that is
 // unknown to gossip and has no serfHealth check has none.
-func recordRemoval(tx *store.WriteTxn, r *Removal) (bool, error) {
+func recordRemovalForAgent(tx *store.WriteTxn, r *Removal) (bool, error) {
 	health, err := CheckByID(tx.Txn, r.Node, api.SerfHealthCheckID)
 	if err != nil || health == nil && !r.Member || r.CheckID == api.SerfHealthCheckID {
 		return false, err
@@ -29,8 +29,8 @@ func recordRemoval(tx *store.WriteTxn, r *Removal) (bool, error) {
 	return true, tx.Put(TableRemoved, &Removed{Node: r.Node, ServiceID: r.ServiceID, CheckID: r.CheckID, At: r.At})
 }
 
-// clearRemoval deletes the record of a removal, because the object was registered again.
-func clearRemoval(tx *store.WriteTxn, r *Removed) error {
+// deleteRemovalRecord deletes the record of a removal, because the object was registered again.
+func deleteRemovalRecord(tx *store.WriteTxn, r *Removed) error {
 	row, err := tx.First(TableRemoved, store.IndexID, strings.ToLower(r.Node), r.objectKey())
 	if err != nil {
 		return fmt.Errorf("get the removal of %s on %s: %w", cmp.Or(r.ServiceID, r.CheckID), r.Node, err)

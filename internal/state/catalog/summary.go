@@ -13,7 +13,7 @@ import (
 // state.
 type Counts struct{ Passing, Warning, Critical int }
 
-func (c *Counts) addSeverity(severity int) {
+func (c *Counts) countBySeverity(severity int) {
 	switch severity {
 	case 0:
 		c.Passing++
@@ -75,8 +75,8 @@ type ServiceSummary struct {
 	worstNodeSeverity int
 }
 
-// addInstance counts an instance, given the worst severity of all its checks and of its node's checks.
-func (s *ServiceSummary) addInstance(instance *Service, severity, nodeSeverity int) {
+// countInstance counts an instance, given the worst severity of all its checks and of its node's checks.
+func (s *ServiceSummary) countInstance(instance *Service, severity, nodeSeverity int) {
 	if s.Instances == 0 {
 		s.Name, s.Kind, s.ProxyFor = instance.Service, instance.Kind, instance.Destination
 	}
@@ -84,7 +84,7 @@ func (s *ServiceSummary) addInstance(instance *Service, severity, nodeSeverity i
 		s.ProxyFor = ""
 	}
 	s.Instances++
-	s.Counts.addSeverity(severity)
+	s.Counts.countBySeverity(severity)
 	if severity == maintenanceSeverity {
 		s.Maintenance++
 	}
@@ -112,7 +112,7 @@ func SummarizeService(tx *store.Txn, service string) (*ServiceSummary, error) {
 				nodeSeverity = max(nodeSeverity, checkSeverity(c))
 			}
 		}
-		s.addInstance(h.Service, worstSeverity(h.Checks), nodeSeverity)
+		s.countInstance(h.Service, worstSeverity(h.Checks), nodeSeverity)
 	}
 	return &s, nil
 }
@@ -154,7 +154,7 @@ func ForEachServiceSummary(ws store.WatchSet, tx *store.Txn, keep func(*Service)
 			s = &ServiceSummary{}
 		}
 		node := strings.ToLower(instance.Node)
-		s.addInstance(instance, max(worst[on{node, ""}], worst[on{node, instance.ID}]), worst[on{node, ""}])
+		s.countInstance(instance, max(worst[on{node, ""}], worst[on{node, instance.ID}]), worst[on{node, ""}])
 	}
 	if s != nil {
 		return visit(s)
@@ -195,7 +195,7 @@ func SummarizeNode(tx *store.Txn, name string) (*NodeSummary, error) {
 	checks, err := listRowsOnNode[Check](nil, tx, TableChecks, n.Node)
 	for _, c := range checks {
 		if checkSeverity(c) != maintenanceSeverity {
-			s.Counts.addSeverity(statusSeverity(c.Status))
+			s.Counts.countBySeverity(statusSeverity(c.Status))
 		}
 		if c.CheckID == api.NodeMaintenanceCheckID {
 			s.Maintenance, s.MaintenanceReason = true, c.Notes
@@ -214,11 +214,11 @@ func InstanceHealthByID(tx *store.Txn, node, id string) (*Health, error) {
 	if err != nil || n == nil {
 		return nil, err
 	}
-	nodeChecks, err := instanceChecks(tx, node, "")
+	nodeChecks, err := instanceOrNodeChecks(tx, node, "")
 	if err != nil {
 		return nil, err
 	}
-	serviceChecks, err := instanceChecks(tx, node, id)
+	serviceChecks, err := instanceOrNodeChecks(tx, node, id)
 	return &Health{Instance: Instance{Node: n, Service: s}, Checks: append(nodeChecks, serviceChecks...)}, err
 }
 

@@ -20,9 +20,9 @@ func catalogTables() []store.Table {
 		{
 			Schema: newTableSchema(TableServices,
 				primaryIndex(store.PairKey(func(s *Service) (string, string) { return strings.ToLower(s.Node), s.ID }, false)),
-				nameIndex(byName, func(s *Service) (string, string) { return s.Service, nodeScopedKey(s.Node, s.ID) }),
-				nameIndex(byMeshService, func(s *Service) (string, string) { return s.MeshServiceName(), nodeScopedKey(s.Node, s.ID) }),
-				nameIndex(byGateway, func(s *Service) (string, string) {
+				caseInsensitiveNameIndex(byName, func(s *Service) (string, string) { return s.Service, nodeScopedKey(s.Node, s.ID) }),
+				caseInsensitiveNameIndex(byMeshService, func(s *Service) (string, string) { return s.MeshServiceName(), nodeScopedKey(s.Node, s.ID) }),
+				caseInsensitiveNameIndex(byGateway, func(s *Service) (string, string) {
 					if s.Kind != api.KindMeshGateway {
 						return "", ""
 					}
@@ -34,7 +34,7 @@ func catalogTables() []store.Table {
 		{
 			Schema: newTableSchema(TableChecks,
 				primaryIndex(store.PairKey(func(c *Check) (string, string) { return strings.ToLower(c.Node), c.CheckID }, false)),
-				nameIndex(byName, func(c *Check) (string, string) { return c.ServiceName, nodeScopedKey(c.Node, c.CheckID) }),
+				caseInsensitiveNameIndex(byName, func(c *Check) (string, string) { return c.ServiceName, nodeScopedKey(c.Node, c.CheckID) }),
 				&store.IndexSchema{Name: byInstance, Unique: true, Indexer: store.PairKey(func(c *Check) (string, string) {
 					return nodeScopedKey(c.Node, c.ServiceID), c.CheckID
 				}, false)},
@@ -71,9 +71,9 @@ func primaryIndex(idx indexer) *store.IndexSchema {
 	return &store.IndexSchema{Name: store.IndexID, Unique: true, Indexer: idx}
 }
 
-// nameIndex is a case-insensitive index by name. Rows without a name are not in it. Query it by prefix
+// caseInsensitiveNameIndex is a case-insensitive index by name. Rows without a name are not in it. Query it by prefix
 // for the rows with one name.
-func nameIndex[Row any](name string, keyOf func(*Row) (string, string)) *store.IndexSchema {
+func caseInsensitiveNameIndex[Row any](name string, keyOf func(*Row) (string, string)) *store.IndexSchema {
 	return &store.IndexSchema{Name: name, Unique: true, AllowMissing: true, Indexer: nameIndexer[Row]{
 		indexer: store.PairKey(func(r *Row) (string, string) {
 			first, second := keyOf(r)

@@ -97,8 +97,8 @@ func (k watchIndex) watch(ws store.WatchSet, tx *store.Txn, name string) (*Head,
 	return nil, query.Result{Index: store.MaxIndex(tx, TableNodes, TableServices, TableChecks), Found: true}, nil
 }
 
-// bumpServiceIndexes bumps the indexes of an instance's service after a change to the instance or its checks.
-func bumpServiceIndexes(tx *store.WriteTxn, s *Service) error {
+// bumpServiceWatchIndexes bumps the indexes of an instance's service after a change to the instance or its checks.
+func bumpServiceWatchIndexes(tx *store.WriteTxn, s *Service) error {
 	if err := serviceIndex.bump(tx, s.Service); err != nil {
 		return err
 	}
@@ -111,39 +111,39 @@ func bumpServiceIndexes(tx *store.WriteTxn, s *Service) error {
 	return nil
 }
 
-// bumpNodeServiceIndexes bumps the indexes of all services on a node after a change to the node or its checks.
-func bumpNodeServiceIndexes(tx *store.WriteTxn, node string) error {
+// bumpWatchIndexesOnNode bumps the indexes of all services on a node after a change to the node or its checks.
+func bumpWatchIndexesOnNode(tx *store.WriteTxn, node string) error {
 	services, err := listRowsOnNode[Service](nil, tx.Txn, TableServices, node)
 	if err != nil {
 		return err
 	}
 	for _, s := range services {
-		if err := bumpServiceIndexes(tx, s); err != nil {
+		if err := bumpServiceWatchIndexes(tx, s); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// bumpCheckIndexes bumps the indexes that a change to a check affects.
-func bumpCheckIndexes(tx *store.WriteTxn, c *Check) error {
+// bumpCheckWatchIndexes bumps the indexes that a change to a check affects.
+func bumpCheckWatchIndexes(tx *store.WriteTxn, c *Check) error {
 	if err := checksIndex.bump(tx, c.Node); err != nil {
 		return err
 	}
 	if c.ServiceID == "" {
-		return bumpNodeServiceIndexes(tx, c.Node)
+		return bumpWatchIndexesOnNode(tx, c.Node)
 	}
 	s, err := ServiceByID(tx.Txn, c.Node, c.ServiceID)
 	if err != nil || s == nil {
 		return err
 	}
-	return bumpServiceIndexes(tx, s)
+	return bumpServiceWatchIndexes(tx, s)
 }
 
-// bumpInstanceIndexes bumps the indexes that creating, changing or deleting an instance affects.
-func bumpInstanceIndexes(tx *store.WriteTxn, s *Service) error {
+// bumpInstanceWatchIndexes bumps the indexes that creating, changing or deleting an instance affects.
+func bumpInstanceWatchIndexes(tx *store.WriteTxn, s *Service) error {
 	if err := nodeIndex.bump(tx, s.Node); err != nil {
 		return err
 	}
-	return bumpServiceIndexes(tx, s)
+	return bumpServiceWatchIndexes(tx, s)
 }

@@ -41,7 +41,7 @@ func Module() store.Module {
 		}},
 		Commands: []store.Command{
 			store.NewCommand(TypeChange, "cluster.change", applyChange).WithFormat(1),
-			store.NewCommand(TypeResize, "cluster.resize", applyResize).WithFormat(2),
+			store.NewCommand(TypeResize, "cluster.resize", applyVoterCount).WithFormat(2),
 		},
 		OnRestore: recordAncestors,
 	}
@@ -67,9 +67,9 @@ func applyChange(tx *store.WriteTxn, c *Change) (any, error) {
 	return nil, tx.Put(Table, &row)
 }
 
-// applyResize applies a Resize. It changes nothing in a cluster without an id, or if the row already has the
+// applyVoterCount applies a Resize. It changes nothing in a cluster without an id, or if the row already has the
 // number. Its value is nil.
-func applyResize(tx *store.WriteTxn, c *Resize) (any, error) {
+func applyVoterCount(tx *store.WriteTxn, c *Resize) (any, error) {
 	row, err := Get(nil, tx.Txn)
 	if err != nil || row.ID == "" || row.Voters == c.Voters || row.Voters > c.Voters && !c.Reduce {
 		return nil, err

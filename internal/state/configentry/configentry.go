@@ -28,7 +28,7 @@ const TypeChange uint8 = 130
 const TableEntries = "config-entries"
 
 // indexDeleted names the index of the last deletion. A read of a missing entry reports this index, and a list of one
-// kind reports kindIndex, so that blocking reads do not return when other entries are written.
+// kind reports indexNameForKind, so that blocking reads do not return when other entries are written.
 const indexDeleted = "configentry.deleted"
 
 // Module returns the config entry table and command.
@@ -81,7 +81,7 @@ func List(ws store.WatchSet, tx *store.Txn, kind string) ([]*Row, query.Result, 
 	var args []any
 	index := TableEntries
 	if kind != "" {
-		args, index = []any{kind}, kindIndex(kind)
+		args, index = []any{kind}, indexNameForKind(kind)
 	}
 	it, err := tx.Get(TableEntries, store.IndexID+"_prefix", args...)
 	if err != nil {
@@ -153,13 +153,13 @@ func applyChange(tx *store.WriteTxn, c *Change) (any, error) {
 		if err != nil {
 			return nil, err
 		}
-		tx.Touch(kindIndex(e.Kind))
+		tx.Touch(indexNameForKind(e.Kind))
 	}
 	return true, nil
 }
 
-// kindIndex is the name under which the store records the last change of entries of a kind.
-func kindIndex(kind string) string { return "configentry." + kind }
+// indexNameForKind is the name under which the store records the last change of entries of a kind.
+func indexNameForKind(kind string) string { return "configentry." + kind }
 
 // KindIndex returns the index of the last change of entries of a kind, including deletions.
-func KindIndex(tx *store.Txn, kind string) uint64 { return store.MaxIndex(tx, kindIndex(kind)) }
+func KindIndex(tx *store.Txn, kind string) uint64 { return store.MaxIndex(tx, indexNameForKind(kind)) }

@@ -9,8 +9,8 @@ import (
 	"github.com/ctl-sh/ctl/internal/state/configentry/apigateway"
 )
 
-// preserveStatus copies the status of an API gateway or route, which clients cannot write, from the existing entry.
-func preserveStatus(e entry.Entry, old *Row) {
+// copyStatusFromStored copies the status of an API gateway or route, which clients cannot write, from the existing entry.
+func copyStatusFromStored(e entry.Entry, old *Row) {
 	if old == nil {
 		return
 	}
@@ -28,8 +28,8 @@ func preserveStatus(e entry.Entry, old *Row) {
 	}
 }
 
-// updateGateways adds to a change the API gateways and routes that it affects.
-func (c *validator) updateGateways(change *Change) error {
+// addAPIGatewayUpdates adds to a change the API gateways and routes that it affects.
+func (c *validator) addAPIGatewayUpdates(change *Change) error {
 	switch c.Kind {
 	case entry.KindServiceIntentions, entry.KindMesh, entry.KindExportedServices, entry.KindIngressGateway, entry.KindTerminatingGateway:
 		return nil // they affect none

@@ -31,7 +31,7 @@ type Proposal struct {
 
 // isHiddenFromClient reports whether errors must not describe the entries of a service.
 func (p *Proposal) isHiddenFromClient(service string) bool {
-	return p.Readable != nil && !sameName(service, p.Name) && !p.Readable(service)
+	return p.Readable != nil && !equalLowercased(service, p.Name) && !p.Readable(service)
 }
 
 var errBreaksHidden = failure.New(failure.Invalid,
@@ -49,7 +49,7 @@ func Prepare(tx *store.Txn, p *Proposal) (*Change, bool, error) {
 	}
 	content := Content{Kind: p.Kind, Name: p.Name}
 	if p.Entry != nil {
-		preserveStatus(p.Entry, old)
+		copyStatusFromStored(p.Entry, old)
 		if content.JSON, err = entry.Encode(p.Entry); err != nil {
 			return nil, false, fmt.Errorf("encode configuration entry: %w", err)
 		}
@@ -69,7 +69,7 @@ func Prepare(tx *store.Txn, p *Proposal) (*Change, bool, error) {
 		return nil, false, err
 	}
 	change := &Change{State: store.MaxIndex(tx, TableEntries), Entries: []Content{content}}
-	return change, true, c.updateGateways(change)
+	return change, true, c.addAPIGatewayUpdates(change)
 }
 
 // validator validates a proposal against the current state.
@@ -82,12 +82,12 @@ func newValidator(tx *store.Txn, p *Proposal) *validator { return &validator{p, 
 
 // isProposedEntry reports whether kind and name identify the entry that the proposal changes.
 func (c *validator) isProposedEntry(kind, name string) bool {
-	return kind == c.Kind && sameName(name, c.Name)
+	return kind == c.Kind && equalLowercased(name, c.Name)
 }
 
-// sameName compares names as the store and ACL rules do. strings.EqualFold would also match names that they distinguish,
+// equalLowercased compares names as the store and ACL rules do. strings.EqualFold would also match names that they distinguish,
 // such as "s" and U+017F, so that a proposal could pass for another service's entry.
-func sameName(a, b string) bool { return strings.ToLower(a) == strings.ToLower(b) } //nolint:staticcheck // see above
+func equalLowercased(a, b string) bool { return strings.ToLower(a) == strings.ToLower(b) } //nolint:staticcheck // see above
 
 // proposedState is the state after the proposal.
 type proposedState struct{ *validator }
@@ -110,9 +110,9 @@ func (c *validator) validate() error {
 	}
 	before, after := discochain.NewChecker(c.before, c.Datacenter), discochain.NewChecker(proposedState{c}, c.Datacenter)
 	for _, s := range services {
-		broken := c.validateService(after, s)
+		broken := c.validateChainAndProtocol(after, s)
 		// Ignore a service that was already broken: otherwise it could not be repaired in steps.
-		if broken != nil && c.validateService(before, s) == nil {
+		if broken != nil && c.validateChainAndProtocol(before, s) == nil {
 			if c.isHiddenFromClient(s) {
 				return errBreaksHidden
 			}
@@ -126,9 +126,9 @@ func (c *validator) validate() error {
 func (c *validator) checkConflicts() error {
 	switch e := c.Entry.(type) {
 	case *entry.IngressGateway:
-		return c.checkNameUnique(entry.KindTerminatingGateway)
+		return c.checkNameUnusedByKind(entry.KindTerminatingGateway)
 	case *entry.TerminatingGateway:
-		return c.checkNameUnique(entry.KindIngressGateway)
+		return c.checkNameUnusedByKind(entry.KindIngressGateway)
 	case *entry.ServiceDefaults:
 		old, _ := c.before.Entry(c.Kind, c.Name).(*entry.ServiceDefaults)
 		return c.checkPermissiveMTLS(e.MutualTLSMode, old != nil && old.MutualTLSMode == e.MutualTLSMode)
@@ -159,8 +159,8 @@ func (c *validator) checkJWTProvidersExist(names []string) error {
 	return failure.New(failure.Invalid, failure.FormatErrorList(missing...))
 }
 
-// checkNameUnique fails if there is an entry of another kind with the name.
-func (c *validator) checkNameUnique(otherKind string) error {
+// checkNameUnusedByKind fails if there is an entry of another kind with the name.
+func (c *validator) checkNameUnusedByKind(otherKind string) error {
 	if c.before.Entry(otherKind, c.Name) == nil {
 		return nil
 	}
@@ -168,8 +168,8 @@ func (c *validator) checkNameUnique(otherKind string) error {
 }
 
 // checkPermissiveMTLS fails if the proposal lets proxies accept connections without TLS although the mesh does not permit it.
-func (c *validator) checkPermissiveMTLS(mode string, unchanged bool) error {
-	if mode != "permissive" || unchanged {
+func (c *validator) checkPermissiveMTLS(mode string, modeUnchanged bool) error {
+	if mode != "permissive" || modeUnchanged {
 		return nil
 	}
 	if m, _ := c.before.Entry(entry.KindMesh, entry.MeshName).(*entry.Mesh); m != nil && m.AllowEnablingPermissiveMutualTLS {
@@ -250,9 +250,9 @@ func defaultProtocol(e entry.Entry) string {
 	return text
 }
 
-// validateService fails if a service's discovery chain is invalid, or if its protocol is incompatible with its
+// validateChainAndProtocol fails if a service's discovery chain is invalid, or if its protocol is incompatible with its
 // intentions or a gateway.
-func (c *validator) validateService(checker *discochain.Checker, service string) error {
+func (c *validator) validateChainAndProtocol(checker *discochain.Checker, service string) error {
 	if service == entry.Wildcard {
 		return nil
 	}
@@ -293,10 +293,10 @@ func (c *validator) validateService(checker *discochain.Checker, service string)
 
 // checkListenerProtocol fails if a gateway exposes a service with another protocol. Unless exact is set, TCP listeners
 // match every service.
-func checkListenerProtocol(g *entry.IngressGateway, service, protocol string, exact bool) error {
+func checkListenerProtocol(g *entry.IngressGateway, service, protocol string, strictTCP bool) error {
 	for _, l := range g.Listeners {
 		for _, s := range l.Services {
-			if strings.EqualFold(s.Name, service) && l.Protocol != protocol && (exact || l.Protocol != "tcp") {
+			if strings.EqualFold(s.Name, service) && l.Protocol != protocol && (strictTCP || l.Protocol != "tcp") {
 				return failure.Newf(failure.Invalid, "service %q has protocol %q, which does not match defined listener protocol %q", service, protocol, l.Protocol)
 			}
 		}

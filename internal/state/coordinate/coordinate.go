@@ -85,14 +85,14 @@ func applyUpdate(tx *store.WriteTxn, u *Update) (any, error) {
 		}
 	}
 	for _, e := range u.Entries {
-		if err := putEntry(tx, e); err != nil {
+		if err := putIfChangedAndRegistered(tx, e); err != nil {
 			return nil, err
 		}
 	}
 	return nil, nil
 }
 
-func putEntry(tx *store.WriteTxn, e *Entry) error {
+func putIfChangedAndRegistered(tx *store.WriteTxn, e *Entry) error {
 	n, same, err := lookupNodeAndCompare(tx.Txn, e)
 	if err != nil || n == nil || same {
 		return err
@@ -104,7 +104,7 @@ func putEntry(tx *store.WriteTxn, e *Entry) error {
 
 // lookupNodeAndCompare returns the node of an entry, or nil if it is not in the catalog, and whether the stored
 // coordinate is the same.
-func lookupNodeAndCompare(tx *store.Txn, e *Entry) (n *catalog.Node, same bool, err error) {
+func lookupNodeAndCompare(tx *store.Txn, e *Entry) (n *catalog.Node, coordinateUnchanged bool, err error) {
 	if n, err = catalog.NodeByName(tx, e.Node); err != nil || n == nil {
 		return nil, false, err
 	}

@@ -50,13 +50,13 @@ func (c *compiler) reuseCachedSplitter(node *Node) (bool, error) {
 	c.protocol = p.protocol
 	node.Splits = make([]*Split, p.splits) // only their number matters
 	c.chain.Nodes[node.key()] = node
-	return true, c.countSplits(p.total)
+	return true, c.addSplitCountWithinLimit(p.total)
 }
 
 // cacheSplitter caches a valid splitter. total is the number of splits that were counted for it. The protocol of a
 // splitter without splits is unknown.
-func (c *compiler) cacheSplitter(node *Node, total int) {
+func (c *compiler) cacheSplitter(node *Node, totalSplits int) {
 	if c.splitterCache != nil && len(node.Splits) > 0 {
-		c.splitterCache[strings.ToLower(node.key())] = splitterSummary{c.protocol, len(node.Splits), total}
+		c.splitterCache[strings.ToLower(node.key())] = splitterSummary{c.protocol, len(node.Splits), totalSplits}
 	}
 }

@@ -103,7 +103,7 @@ func compileChain(src Source, r Request, o options) (*compiler, error) {
 	}
 	c.chain.StartNode, c.chain.Default = start, !c.usedEntries
 	if !c.checkOnly {
-		c.removeUnused()
+		c.removeUnreachable()
 	}
 	return c, nil
 }
@@ -154,8 +154,8 @@ func IsHTTP(protocol string) bool {
 	return protocol == "http" || protocol == "http2" || protocol == "grpc"
 }
 
-// checkProtocol fails if a service has another protocol than the first one.
-func (c *compiler) checkProtocol(service string) error {
+// setOrCheckProtocol fails if a service has another protocol than the first one.
+func (c *compiler) setOrCheckProtocol(service string) error {
 	p := EffectiveProtocol(findEntry[entry.ServiceDefaults](c.src, entry.KindServiceDefaults, service), c.proxyDefaults)
 	if c.protocol == "" {
 		c.protocol = p
@@ -168,7 +168,7 @@ func (c *compiler) checkProtocol(service string) error {
 
 // compileStartNode returns the key of the first node.
 func (c *compiler) compileStartNode() (string, error) {
-	service := c.canonicalName(c.request.Service, "")
+	service := c.internServiceName(c.request.Service, "")
 	var router *entry.ServiceRouter
 	if !c.resolverOnly {
 		router = findEntry[entry.ServiceRouter](c.src, entry.KindServiceRouter, service)
@@ -177,7 +177,7 @@ func (c *compiler) compileStartNode() (string, error) {
 		return c.compileServiceNode(service, "")
 	}
 	c.usedEntries = true
-	if err := c.checkProtocol(service); err != nil {
+	if err := c.setOrCheckProtocol(service); err != nil {
 		return "", err
 	}
 	node := &Node{Type: TypeRouter, Name: service + "." + defaultNamespace + "." + defaultPartition}
@@ -186,7 +186,7 @@ func (c *compiler) compileStartNode() (string, error) {
 		route := &router.Routes[i]
 		destination, subset := service, ""
 		if d := route.Destination; d != nil {
-			destination, subset = c.canonicalName(d.Service, service), d.ServiceSubset
+			destination, subset = c.internServiceName(d.Service, service), d.ServiceSubset
 		}
 		next, err := c.compileServiceNode(destination, subset)
 		if err != nil {
@@ -226,8 +226,8 @@ func (c *compiler) compileServiceNode(name, subset string) (string, error) {
 	return c.compileResolverNode(targetRef{service: name, subset: subset, datacenter: c.request.Datacenter})
 }
 
-// removeUnused removes the nodes and targets that no path from the first node reaches.
-func (c *compiler) removeUnused() {
+// removeUnreachable removes the nodes and targets that no path from the first node reaches.
+func (c *compiler) removeUnreachable() {
 	nodes, targets := map[string]bool{}, map[string]bool{}
 	next := []string{c.chain.StartNode}
 	for len(next) > 0 {
@@ -260,9 +260,9 @@ func (c *compiler) removeUnused() {
 // key returns the key of a node in Chain.Nodes.
 func (n *Node) key() string { return n.Type + ":" + n.Name }
 
-// canonicalName returns the first spelling of service in the chain, so that each service has one name, or fallback if
+// internServiceName returns the first spelling of service in the chain, so that each service has one name, or fallback if
 // service is empty.
-func (c *compiler) canonicalName(service, fallback string) string {
+func (c *compiler) internServiceName(service, fallback string) string {
 	if service == "" {
 		return fallback
 	}

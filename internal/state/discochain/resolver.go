@@ -24,7 +24,7 @@ func (p targetRef) targetID() string {
 
 // compileResolverNode returns the key of the node that resolves p after all redirects.
 func (c *compiler) compileResolverNode(p targetRef) (string, error) {
-	if err := c.checkProtocol(p.service); err != nil {
+	if err := c.setOrCheckProtocol(p.service); err != nil {
 		return "", err
 	}
 	p, e, err := c.resolveRedirects(p)
@@ -63,7 +63,7 @@ func (c *compiler) resolveRedirects(p targetRef) (targetRef, *entry.ServiceResol
 		c.usedEntries = true
 		next := p
 		if r := e.Redirect; r != nil {
-			next = p.withOverrides(c.canonicalName(r.Service, ""), r.ServiceSubset, r.Datacenter, r.Peer)
+			next = p.withOverrides(c.internServiceName(r.Service, ""), r.ServiceSubset, r.Datacenter, r.Peer)
 		}
 		switch {
 		case p.peer != "" && next != p:
@@ -76,7 +76,7 @@ func (c *compiler) resolveRedirects(p targetRef) (targetRef, *entry.ServiceResol
 				return p, nil, failure.Newf(failure.Invalid, "detected circular resolver redirect: %s", formatCycle(path, next.targetID()))
 			}
 			if next.peer == "" {
-				if err := c.checkProtocol(next.service); err != nil {
+				if err := c.setOrCheckProtocol(next.service); err != nil {
 					return p, nil, err
 				}
 			}
@@ -87,7 +87,7 @@ func (c *compiler) resolveRedirects(p targetRef) (targetRef, *entry.ServiceResol
 		if _, ok := e.Subsets[p.subset]; !ok && p.subset != "" {
 			return p, nil, missingSubsetError(p)
 		}
-		return p, e, c.checkExternal(p.service, e)
+		return p, e, c.checkExternalServiceResolver(p.service, e)
 	}
 }
 
@@ -97,8 +97,8 @@ func isEmptyResolver(e *entry.ServiceResolver) bool {
 		len(e.Failover) == 0 && e.LoadBalancer == nil
 }
 
-// checkExternal fails if the resolver of a service outside the mesh selects instances, which are unknown.
-func (c *compiler) checkExternal(service string, e *entry.ServiceResolver) error {
+// checkExternalServiceResolver fails if the resolver of a service outside the mesh selects instances, which are unknown.
+func (c *compiler) checkExternalServiceResolver(service string, e *entry.ServiceResolver) error {
 	d := findEntry[entry.ServiceDefaults](c.src, entry.KindServiceDefaults, service)
 	if d == nil || d.ExternalSNI == "" {
 		return nil
@@ -151,14 +151,14 @@ func (c *compiler) compileFailover(p targetRef, e *entry.ServiceResolver) (*Fail
 	switch {
 	case len(f.Targets) > 0:
 		for _, t := range f.Targets {
-			refs = append(refs, base.withOverrides(c.canonicalName(t.Service, ""), t.ServiceSubset, t.Datacenter, t.Peer))
+			refs = append(refs, base.withOverrides(c.internServiceName(t.Service, ""), t.ServiceSubset, t.Datacenter, t.Peer))
 		}
 	case len(f.Datacenters) > 0:
 		for _, dc := range f.Datacenters {
-			refs = append(refs, base.withOverrides(c.canonicalName(f.Service, ""), f.ServiceSubset, dc, ""))
+			refs = append(refs, base.withOverrides(c.internServiceName(f.Service, ""), f.ServiceSubset, dc, ""))
 		}
 	default:
-		refs = append(refs, base.withOverrides(c.canonicalName(f.Service, ""), f.ServiceSubset, "", ""))
+		refs = append(refs, base.withOverrides(c.internServiceName(f.Service, ""), f.ServiceSubset, "", ""))
 	}
 	var targets []string
 	for _, other := range refs {
@@ -166,7 +166,7 @@ func (c *compiler) compileFailover(p targetRef, e *entry.ServiceResolver) (*Fail
 			continue
 		}
 		if other.peer == "" {
-			if err := c.checkProtocol(other.service); err != nil {
+			if err := c.setOrCheckProtocol(other.service); err != nil {
 				return nil, err
 			}
 		}

@@ -40,10 +40,10 @@ func (c *Chain) Rules() []Rule {
 }
 
 // trafficShares returns where the requests to a splitter or resolver go.
-func (c *Chain) trafficShares(key string) []Share {
-	n := c.Nodes[key]
+func (c *Chain) trafficShares(nodeKey string) []Share {
+	n := c.Nodes[nodeKey]
 	if n == nil || n.Type != TypeSplitter {
-		return []Share{{Percent: 100, Targets: c.resolverTargets(key)}}
+		return []Share{{Percent: 100, Targets: c.resolverTargets(nodeKey)}}
 	}
 	var shares []Share
 	for _, s := range n.Splits {
@@ -53,10 +53,10 @@ func (c *Chain) trafficShares(key string) []Share {
 }
 
 // resolverTargets returns the targets of a resolver.
-func (c *Chain) resolverTargets(key string) []string {
-	n := c.Nodes[key]
+func (c *Chain) resolverTargets(nodeKey string) []string {
+	n := c.Nodes[nodeKey]
 	if n == nil || n.Resolver == nil {
-		return []string{key}
+		return []string{nodeKey}
 	}
 	targets := []string{n.Resolver.Target}
 	if n.Resolver.Failover != nil {

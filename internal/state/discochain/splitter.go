@@ -43,7 +43,7 @@ func (c *compiler) compileSplitterNode(service string) (*Node, error) {
 
 // compileSplit adds a split of a service's splitter to its node.
 func (c *compiler) compileSplit(node *Node, service string, s *entry.Split) error {
-	destination := c.canonicalName(s.Service, service)
+	destination := c.internServiceName(s.Service, service)
 	if s.ServiceSubset == "" && destination != service {
 		inner, err := c.compileSplitterNode(destination)
 		if err != nil {
@@ -57,7 +57,7 @@ func (c *compiler) compileSplit(node *Node, service string, s *entry.Split) erro
 				definition := *i.Definition
 				definition.RequestHeaders = mergeHeaderChanges(s.RequestHeaders, definition.RequestHeaders)
 				definition.ResponseHeaders = mergeHeaderChanges(definition.ResponseHeaders, s.ResponseHeaders)
-				if err := c.appendSplits(node, &Split{Definition: &definition, Weight: multiplyWeights(i.Weight, s.Weight), NextNode: i.NextNode}); err != nil {
+				if err := c.appendSplits(node, &Split{Definition: &definition, Weight: multiplyPercentages(i.Weight, s.Weight), NextNode: i.NextNode}); err != nil {
 					return err
 				}
 			}
@@ -77,19 +77,19 @@ func (c *compiler) compileSplit(node *Node, service string, s *entry.Split) erro
 // appendSplits adds splits to a node.
 func (c *compiler) appendSplits(node *Node, splits ...*Split) error {
 	node.Splits = append(node.Splits, splits...)
-	return c.countSplits(len(splits))
+	return c.addSplitCountWithinLimit(len(splits))
 }
 
-// countSplits adds n to the number of splits, and fails if that exceeds maxSplits.
-func (c *compiler) countSplits(n int) error {
+// addSplitCountWithinLimit adds n to the number of splits, and fails if that exceeds maxSplits.
+func (c *compiler) addSplitCountWithinLimit(n int) error {
 	if c.splits += n; c.splits > maxSplits {
 		return failure.Newf(failure.Invalid, "discovery chain %q has more than %d splits; use fewer splitters that lead to other splitters", c.request.Service, maxSplits)
 	}
 	return nil
 }
 
-// multiplyWeights returns a percentage of another percentage, rounded to 0.01.
-func multiplyWeights(a, b float32) float32 {
+// multiplyPercentages returns a percentage of another percentage, rounded to 0.01.
+func multiplyPercentages(a, b float32) float32 {
 	return float32(math.Round(float64(a)*float64(b)) / 100)
 }
 

@@ -139,9 +139,9 @@ type Decision struct {
 }
 
 // matchIntention returns the intention that matches a source service in this cluster or a peer, or nil.
-func (r *Rules) matchIntention(source, peer string) *Intention {
+func (r *Rules) matchIntention(source, sourcePeer string) *Intention {
 	for i := range r.Intentions {
-		if x := &r.Intentions[i]; strings.EqualFold(x.SourcePeer, peer) && NameMatches(x.SourceName, source) {
+		if x := &r.Intentions[i]; strings.EqualFold(x.SourcePeer, sourcePeer) && NameMatches(x.SourceName, source) {
 			return x
 		}
 	}

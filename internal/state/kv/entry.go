@@ -132,7 +132,7 @@ type Purge struct {
 // retentionRow is the singleton row with the retention setting.
 type retentionRow struct {
 	Keep Retention `msg:"k"`
-	// Next is the key at which trimHistory resumes.
+	// Next is the key at which evictHistoryBatch resumes.
 	Next string `msg:"x,omitempty"`
 }
 

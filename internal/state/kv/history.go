@@ -57,8 +57,8 @@ func versionsSize(versions ...*Version) (n int64) {
 	return n
 }
 
-// loadRetention returns the retention setting, or nil if history is disabled.
-func loadRetention(tx *store.Txn) (*retentionRow, error) {
+// loadHistoryRetention returns the retention setting, or nil if history is disabled.
+func loadHistoryRetention(tx *store.Txn) (*retentionRow, error) {
 	row, err := tx.First(TableRetention, store.IndexID, retentionKey)
 	if err != nil {
 		return nil, fmt.Errorf("get the number of versions to keep: %w", err)
@@ -69,7 +69,7 @@ func loadRetention(tx *store.Txn) (*retentionRow, error) {
 	return row.(*retentionRow), nil
 }
 
-func getDeletedKey(tx *store.Txn, key string) (*DeletedKey, error) {
+func getDeletedKeyHistory(tx *store.Txn, key string) (*DeletedKey, error) {
 	row, err := tx.First(TableDeletedKeys, store.IndexID, key)
 	if err != nil {
 		return nil, fmt.Errorf("get the versions of %q: %w", key, err)
@@ -84,8 +84,8 @@ func (e *Entry) currentVersion() *Version {
 	return &Version{ModifyIndex: e.ModifyIndex, Value: e.Value, Flags: e.Flags, Time: e.Time}
 }
 
-// appendVersions returns versions with more appended, dropping the oldest ones that exceed the count and size limits.
-func (k *retentionRow) appendVersions(versions []*Version, more ...*Version) []*Version {
+// appendAndTrimVersions returns versions with more appended, dropping the oldest ones that exceed the count and size limits.
+func (k *retentionRow) appendAndTrimVersions(versions []*Version, more ...*Version) []*Version {
 	n := min(len(versions)+len(more), k.Keep.Versions)
 	list := make([]*Version, 0, n)
 	if old := n - len(more); old > 0 {
@@ -104,7 +104,7 @@ func (k *retentionRow) appendVersions(versions []*Version, more ...*Version) []*
 
 // putEntryWithHistory stores e and adds old, which may be nil, to its history. now is the time of the proposal, or 0.
 func putEntryWithHistory(tx *store.WriteTxn, old, e *Entry, now int64) error {
-	k, err := loadRetention(tx.Txn)
+	k, err := loadHistoryRetention(tx.Txn)
 	if err != nil || k == nil {
 		if err == nil {
 			err = tx.Put(TableEntries, e)
@@ -113,10 +113,10 @@ func putEntryWithHistory(tx *store.WriteTxn, old, e *Entry, now int64) error {
 	}
 	var delta int64 // change in the total history size
 	if old != nil {
-		e.Past = k.appendVersions(old.Past, old.currentVersion())
+		e.Past = k.appendAndTrimVersions(old.Past, old.currentVersion())
 		delta = versionsSize(e.Past...) - versionsSize(old.Past...)
 	} else {
-		p, err := getDeletedKey(tx.Txn, e.Key)
+		p, err := getDeletedKeyHistory(tx.Txn, e.Key)
 		if err != nil {
 			return err
 		}
@@ -137,29 +137,29 @@ func putEntryWithHistory(tx *store.WriteTxn, old, e *Entry, now int64) error {
 		return err
 	}
 	if total > k.Keep.Bytes*3/4 {
-		return k.trimHistory(tx)
+		return k.evictHistoryBatch(tx)
 	}
 	return nil
 }
 
 // recordDeletionInHistory keeps the last version of a deleted key, followed by a deletion marker.
 func recordDeletionInHistory(tx *store.WriteTxn, old *Entry, now int64) error {
-	k, err := loadRetention(tx.Txn)
+	k, err := loadHistoryRetention(tx.Txn)
 	if err != nil || k == nil {
 		return err
 	}
-	p := &DeletedKey{Key: old.Key, Versions: k.appendVersions(old.Past, old.currentVersion(), &Version{ModifyIndex: tx.Index, Deleted: true, Time: now})}
+	p := &DeletedKey{Key: old.Key, Versions: k.appendAndTrimVersions(old.Past, old.currentVersion(), &Version{ModifyIndex: tx.Index, Deleted: true, Time: now})}
 	total := tx.AddToCounter(historySizeCounter, versionsSize(p.Versions...)-versionsSize(old.Past...))
 	if total > k.Keep.Bytes {
 		tx.AddToCounter(historySizeCounter, -versionsSize(p.Versions...))
-		return k.trimHistory(tx)
+		return k.evictHistoryBatch(tx)
 	}
 	return tx.Put(TableDeletedKeys, p)
 }
 
-// trimHistory deletes the history of the next few keys. Every write that finds the total history too large calls it, so
+// evictHistoryBatch deletes the history of the next few keys. Every write that finds the total history too large calls it, so
 // history that no write has renewed is evicted gradually.
-func (k *retentionRow) trimHistory(tx *store.WriteTxn) error {
+func (k *retentionRow) evictHistoryBatch(tx *store.WriteTxn) error {
 	it, err := tx.LowerBound(TableEntries, store.IndexID, k.Next)
 	if err != nil {
 		return fmt.Errorf("list keys: %w", err)
@@ -208,8 +208,8 @@ func (k *retentionRow) trimHistory(tx *store.WriteTxn) error {
 	return tx.Put(TableRetention, next)
 }
 
-// applyRetention stores the retention setting and deletes the history that exceeds it. It has no result.
-func applyRetention(tx *store.WriteTxn, c *Retention) (any, error) {
+// applyHistoryRetention stores the retention setting and deletes the history that exceeds it. It has no result.
+func applyHistoryRetention(tx *store.WriteTxn, c *Retention) (any, error) {
 	k := &retentionRow{Keep: *c}
 	tx.AddToCounter(historySizeCounter, -tx.AddToCounter(historySizeCounter, 0))
 	it, err := tx.Get(TableEntries, store.IndexID)
@@ -219,7 +219,7 @@ func applyRetention(tx *store.WriteTxn, c *Retention) (any, error) {
 	for _, e := range store.Collect[Entry](it) {
 		if len(e.Past) > c.Versions || c.KeyBytes > 0 && versionsSize(e.Past...) > c.KeyBytes {
 			shorter := *e
-			shorter.Past = k.appendVersions(e.Past)
+			shorter.Past = k.appendAndTrimVersions(e.Past)
 			if err := tx.Insert(TableEntries, &shorter); err != nil { // no change for readers
 				return nil, fmt.Errorf("delete earlier versions of %q: %w", e.Key, err)
 			}
@@ -231,7 +231,7 @@ func applyRetention(tx *store.WriteTxn, c *Retention) (any, error) {
 		return nil, fmt.Errorf("list deleted keys: %w", err)
 	}
 	for _, p := range store.Collect[DeletedKey](it) {
-		shorter := &DeletedKey{Key: p.Key, Versions: k.appendVersions(p.Versions)}
+		shorter := &DeletedKey{Key: p.Key, Versions: k.appendAndTrimVersions(p.Versions)}
 		if len(shorter.Versions) == 0 {
 			err = tx.Remove(TableDeletedKeys, p)
 		} else {
@@ -245,8 +245,8 @@ func applyRetention(tx *store.WriteTxn, c *Retention) (any, error) {
 	return nil, tx.Put(TableRetention, k)
 }
 
-// applyPurge deletes the history of a key, which may itself be deleted. Its result is the number of deleted versions.
-func applyPurge(tx *store.WriteTxn, c *Purge) (any, error) {
+// applyPurgeHistory deletes the history of a key, which may itself be deleted. Its result is the number of deleted versions.
+func applyPurgeHistory(tx *store.WriteTxn, c *Purge) (any, error) {
 	e, err := getEntry(tx.Txn, c.Key)
 	if err != nil {
 		return nil, err
@@ -257,7 +257,7 @@ func applyPurge(tx *store.WriteTxn, c *Purge) (any, error) {
 		tx.AddToCounter(historySizeCounter, -versionsSize(e.Past...))
 		return len(e.Past), tx.Insert(TableEntries, &without) // no change for readers
 	}
-	p, err := getDeletedKey(tx.Txn, c.Key)
+	p, err := getDeletedKeyHistory(tx.Txn, c.Key)
 	if err != nil || p == nil {
 		return 0, err
 	}
@@ -267,7 +267,7 @@ func applyPurge(tx *store.WriteTxn, c *Purge) (any, error) {
 
 // CurrentRetention returns the history retention setting.
 func CurrentRetention(tx *store.Txn) (Retention, error) {
-	k, err := loadRetention(tx)
+	k, err := loadHistoryRetention(tx)
 	if k == nil {
 		return Retention{}, err
 	}
@@ -285,7 +285,7 @@ func History(tx *store.Txn, key string) ([]*Version, error) {
 	if e != nil {
 		all, history = append(all, e.currentVersion()), e.Past
 	} else {
-		p, err := getDeletedKey(tx, key)
+		p, err := getDeletedKeyHistory(tx, key)
 		if err != nil || p == nil {
 			return nil, err
 		}

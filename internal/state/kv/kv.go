@@ -85,13 +85,13 @@ func Module() store.Module {
 		}...),
 		Commands: []store.Command{
 			store.NewCommand(TypeChange, "kv.change", applyChange),
-			store.NewCommand(TypeReap, "kv.reap", applyReap),
+			store.NewCommand(TypeReap, "kv.reap", applyReapTombstones),
 			store.NewCommand(TypeExpireLockDelays, "kv.end-delays", applyExpireLockDelays).WithFormat(2),
 			store.NewCommand(TypeExpiring, "kv.change-expiring", applyChange).WithFormat(2),
 			store.NewCommand(TypeExpiry, "kv.expire", applyExpiry).WithFormat(2),
-			store.NewCommand(TypeSetRetention, "kv.keep", applyRetention).WithFormat(2),
-			store.NewCommand(TypePurge, "kv.purge", applyPurge).WithFormat(5),
-			store.NewCommand(TypeSetBoundedRetention, "kv.keep-bounded", applyRetention).WithFormat(6),
+			store.NewCommand(TypeSetRetention, "kv.keep", applyHistoryRetention).WithFormat(2),
+			store.NewCommand(TypePurge, "kv.purge", applyPurgeHistory).WithFormat(5),
+			store.NewCommand(TypeSetBoundedRetention, "kv.keep-bounded", applyHistoryRetention).WithFormat(6),
 		},
 	}
 }
@@ -118,7 +118,7 @@ func (c *Change) Apply(tx *store.WriteTxn) (bool, error) {
 	case Set:
 		return true, setEntry(tx, old, c)
 	case SetCAS:
-		if c.Index != modifyIndex(old) {
+		if c.Index != modifyIndexOrZero(old) {
 			return false, nil
 		}
 		return true, setEntry(tx, old, c)
@@ -135,7 +135,7 @@ func (c *Change) Apply(tx *store.WriteTxn) (bool, error) {
 	}
 }
 
-func modifyIndex(e *Entry) uint64 {
+func modifyIndexOrZero(e *Entry) uint64 {
 	if e == nil {
 		return 0
 	}
@@ -241,9 +241,9 @@ func applyExpiry(tx *store.WriteTxn, x *Expiry) (any, error) {
 	return deleted, nil
 }
 
-// applyReap deletes tombstones up to an index and keeps that index as the lower bound for every
+// applyReapTombstones deletes tombstones up to an index and keeps that index as the lower bound for every
 // prefix. Its result is the number of deleted tombstones.
-func applyReap(tx *store.WriteTxn, r *Reap) (any, error) {
+func applyReapTombstones(tx *store.WriteTxn, r *Reap) (any, error) {
 	it, err := tx.Get(TableTombstones, store.IndexID)
 	if err != nil {
 		return nil, fmt.Errorf("list tombstones: %w", err)

@@ -57,7 +57,7 @@ func Acquire(tx *store.WriteTxn, session, key string, value []byte, flags uint64
 		return LockDelayed, nil
 	}
 	if e.LockIndex == 0 {
-		if e.LockIndex, err = lastLockIndex(tx, key); err != nil {
+		if e.LockIndex, err = lockIndexBeforeDeletion(tx, key); err != nil {
 			return LockOK, err
 		}
 	}
@@ -68,22 +68,22 @@ func Acquire(tx *store.WriteTxn, session, key string, value []byte, flags uint64
 	return LockOK, putEntryWithHistory(tx, old, e, now)
 }
 
-// lastLockIndex returns at least the LockIndex that a key had before it was deleted, so that lock indexes never repeat:
+// lockIndexBeforeDeletion returns at least the LockIndex that a key had before it was deleted, so that lock indexes never repeat:
 // clients use them to reject writes from previous holders.
-func lastLockIndex(tx *store.WriteTxn, key string) (uint64, error) {
+func lockIndexBeforeDeletion(tx *store.WriteTxn, key string) (uint64, error) {
 	row, err := tx.First(TableTombstones, store.IndexID, key)
 	if err != nil {
 		return 0, fmt.Errorf("get tombstone of %q: %w", key, err)
 	}
-	last, err := reapedLockIndex(tx)
+	last, err := maxReapedLockIndex(tx)
 	if row != nil {
 		last = max(last, row.(*Tombstone).LockIndex)
 	}
 	return last, err
 }
 
-// reapedLockIndex returns the highest LockIndex among the reaped tombstones.
-func reapedLockIndex(tx *store.WriteTxn) (uint64, error) {
+// maxReapedLockIndex returns the highest LockIndex among the reaped tombstones.
+func maxReapedLockIndex(tx *store.WriteTxn) (uint64, error) {
 	row, err := tx.First(tableReapedLockIndex, store.IndexID, reapedLockIndexKey)
 	if err != nil || row == nil {
 		return 0, err
@@ -93,7 +93,7 @@ func reapedLockIndex(tx *store.WriteTxn) (uint64, error) {
 
 // recordReapedLockIndex preserves the LockIndex of a tombstone that is being reaped.
 func recordReapedLockIndex(tx *store.WriteTxn, t *Tombstone) error {
-	last, err := reapedLockIndex(tx)
+	last, err := maxReapedLockIndex(tx)
 	if err != nil || t.LockIndex <= last {
 		return err
 	}

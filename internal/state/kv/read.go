@@ -35,12 +35,14 @@ func Get(ws store.WatchSet, tx *store.Txn, key string) (*Entry, query.Result, er
 		return nil, query.Result{}, err
 	}
 	if e == nil {
-		return nil, query.Result{Index: tableIndex(tx)}, nil
+		return nil, query.Result{Index: lastKVChangeIndex(tx)}, nil
 	}
 	return e, query.Result{Index: e.ModifyIndex, Found: true}, nil
 }
 
-func tableIndex(tx *store.Txn) uint64 { return store.MaxIndex(tx, TableEntries, TableTombstones) }
+func lastKVChangeIndex(tx *store.Txn) uint64 {
+	return store.MaxIndex(tx, TableEntries, TableTombstones)
+}
 
 // List returns the entries whose key begins with prefix, in byte order, and the index to wait on: the highest index of
 // existing and deleted keys below the prefix or, if there are none, the table's index. A long list waits for a CPU slot
@@ -87,7 +89,7 @@ func ListPage(ctx context.Context, ws store.WatchSet, tx *store.Txn, prefix, sep
 	}
 	start, ok := nextSeekKey(after, prefix, separator)
 	if !ok {
-		return nil, false, query.Result{Index: tableIndex(tx)}, nil
+		return nil, false, query.Result{Index: lastKVChangeIndex(tx)}, nil
 	}
 	first, err := iterateFrom(tx, max(prefix, start))
 	if err != nil {
@@ -121,36 +123,36 @@ func ListPage(ctx context.Context, ws store.WatchSet, tx *store.Txn, prefix, sep
 	if ctx.Err() != nil {
 		return nil, false, res, context.Cause(ctx)
 	}
-	return page, more, query.Result{Index: tableIndex(tx), Found: len(page) > 0}, nil
+	return page, more, query.Result{Index: lastKVChangeIndex(tx), Found: len(page) > 0}, nil
 }
 
 // iterateFrom returns an iterator over the entries whose key is not before first.
-func iterateFrom(tx *store.Txn, first string) (store.Iterator, error) {
-	it, err := tx.LowerBound(TableEntries, store.IndexID, first)
+func iterateFrom(tx *store.Txn, startKey string) (store.Iterator, error) {
+	it, err := tx.LowerBound(TableEntries, store.IndexID, startKey)
 	if err != nil {
-		return nil, fmt.Errorf("list kv from %q: %w", first, err)
+		return nil, fmt.Errorf("list kv from %q: %w", startKey, err)
 	}
 	return it, nil
 }
 
 // nextSeekKey returns the first possible key after one that was listed: after all keys below it, if it was
 // truncated after the separator. It reports false if no key can follow.
-func nextSeekKey(key, prefix, separator string) (string, bool) {
+func nextSeekKey(lastListed, prefix, separator string) (string, bool) {
 	switch {
-	case key == "":
+	case lastListed == "":
 		return "", true
-	case separator == "" || !strings.HasSuffix(strings.TrimPrefix(key, prefix), separator):
-		return key + "\x00", true
+	case separator == "" || !strings.HasSuffix(strings.TrimPrefix(lastListed, prefix), separator):
+		return lastListed + "\x00", true
 	}
-	for last := len(key) - 1; last >= 0; last-- {
-		if key[last] < 0xff {
-			return key[:last] + string([]byte{key[last] + 1}), true
+	for last := len(lastListed) - 1; last >= 0; last-- {
+		if lastListed[last] < 0xff {
+			return lastListed[:last] + string([]byte{lastListed[last] + 1}), true
 		}
 	}
 	return "", false
 }
 
-// truncateAtSeparator truncates key after the first separator at or after byte from.
+// truncateAtSeparator truncates key after the first separator at or after byte start.
 func truncateAtSeparator(key string, start int, separator string) string {
 	if separator == "" {
 		return key
@@ -178,15 +180,15 @@ func walkPrefix(ctx context.Context, ws store.WatchSet, tx *store.Txn, prefix st
 	if ctx.Err() != nil {
 		return query.Result{}, context.Cause(ctx)
 	}
-	return finishListResult(tx, prefix, res)
+	return raiseIndexForDeletions(tx, prefix, res)
 }
 
-// finishListResult adjusts res, which has the highest index of the listed entries, for deletions below prefix.
-func finishListResult(tx *store.Txn, prefix string, res query.Result) (query.Result, error) {
+// raiseIndexForDeletions adjusts res, which has the highest index of the listed entries, for deletions below prefix.
+func raiseIndexForDeletions(tx *store.Txn, prefix string, res query.Result) (query.Result, error) {
 	if prefix == "" || !res.Found {
 		// A prefix without keys uses the index of the table, which is at least that of the deletion
 		// that emptied it, even if a shorter prefix was deleted.
-		res.Index = tableIndex(tx)
+		res.Index = lastKVChangeIndex(tx)
 		return res, nil
 	}
 	deleted, err := lastDeletionIndex(tx, prefix)
@@ -211,7 +213,7 @@ func VersionOfPrefix(tx *store.Txn, prefix string) (PrefixVersion, error) {
 // previous result. It reads no entries.
 func RefreshListResult(ws store.WatchSet, tx *store.Txn, prefix string, c PrefixVersion, prev query.Result) (query.Result, error) {
 	ws.Add(c)
-	return finishListResult(tx, prefix, prev) // indexes of deletions only increase
+	return raiseIndexForDeletions(tx, prefix, prev) // indexes of deletions only increase
 }
 
 // lastDeletionIndex returns the index of the last deletion below prefix, or the highest index whose tombstones were

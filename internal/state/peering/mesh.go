@@ -16,12 +16,12 @@ import (
 
 // WANGateways returns the sorted addresses at which peers reach the non-critical mesh gateways.
 func WANGateways(ws store.WatchSet, tx *store.Txn) ([]Gateway, error) {
-	return gatewayAddresses(ws, tx, "wan")
+	return nonCriticalGatewayAddresses(ws, tx, "wan")
 }
 
 // LANGateways is like WANGateways, but returns the addresses used within this datacenter.
 func LANGateways(ws store.WatchSet, tx *store.Txn) ([]Gateway, error) {
-	return gatewayAddresses(ws, tx, "lan")
+	return nonCriticalGatewayAddresses(ws, tx, "lan")
 }
 
 // PeersThroughGateways reports whether this cluster's servers and its peers' servers reach each other through mesh
@@ -33,8 +33,8 @@ func PeersThroughGateways(ws store.WatchSet, tx *store.Txn) bool {
 	return m != nil && m.PeersThroughGateways()
 }
 
-// gatewayAddresses returns the tagged addresses of the non-critical mesh gateways.
-func gatewayAddresses(ws store.WatchSet, tx *store.Txn, tag string) ([]Gateway, error) {
+// nonCriticalGatewayAddresses returns the tagged addresses of the non-critical mesh gateways.
+func nonCriticalGatewayAddresses(ws store.WatchSet, tx *store.Txn, addressTag string) ([]Gateway, error) {
 	target := catalog.Target{Gateways: true}
 	if _, _, err := catalog.Watch(ws, tx, target); err != nil {
 		return nil, err
@@ -43,15 +43,15 @@ func gatewayAddresses(ws store.WatchSet, tx *store.Txn, tag string) ([]Gateway, 
 	var list []Gateway
 	for i := range all {
 		if WorstStatus(all[i].Checks) != api.Critical {
-			list = append(list, taggedAddress(&all[i], tag))
+			list = append(list, taggedOrDefaultAddress(&all[i], addressTag))
 		}
 	}
 	slices.SortFunc(list, func(a, b Gateway) int { return cmp.Or(strings.Compare(a.Host, b.Host), cmp.Compare(a.Port, b.Port)) })
 	return slices.Compact(list), err
 }
 
-// taggedAddress returns a gateway's address for a tag, falling back to its default address.
-func taggedAddress(h *catalog.Health, tag string) Gateway {
+// taggedOrDefaultAddress returns a gateway's address for a tag, falling back to its default address.
+func taggedOrDefaultAddress(h *catalog.Health, tag string) Gateway {
 	if a := h.Service.TaggedAddresses[tag]; a.Address != "" {
 		return Gateway{a.Address, cmp.Or(a.Port, h.Service.Port)}
 	}

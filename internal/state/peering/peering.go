@@ -224,7 +224,7 @@ func applyImport(tx *store.WriteTxn, c *Import) (any, error) {
 		case err != nil:
 			return nil, err
 		case !u.Deleted:
-			err = tx.Put(TableImported, applyServiceUpdate(old, c.Peer, u, tx.Index))
+			err = tx.Put(TableImported, mergeServiceUpdate(old, c.Peer, u, tx.Index))
 		case old != nil:
 			tx.Touch(indexImportDeleted)
 			err = tx.Remove(TableImported, old)
@@ -236,9 +236,9 @@ func applyImport(tx *store.WriteTxn, c *Import) (any, error) {
 	return true, nil
 }
 
-// applyServiceUpdate returns a service's row after an update. old may be nil.
-func applyServiceUpdate(old *ImportedService, peer string, u *Update, index uint64) *ImportedService {
-	row := &ImportedService{Peer: peer, Name: u.Name, Proxies: u.Proxies, CreateIndex: index, ModifyIndex: index}
+// mergeServiceUpdate returns a service's row after an update. old may be nil.
+func mergeServiceUpdate(old *ImportedService, peer string, u *Update, raftIndex uint64) *ImportedService {
+	row := &ImportedService{Peer: peer, Name: u.Name, Proxies: u.Proxies, CreateIndex: raftIndex, ModifyIndex: raftIndex}
 	prev := map[Key]*Instance{}
 	if old != nil {
 		row.CreateIndex = old.CreateIndex
@@ -252,7 +252,7 @@ func applyServiceUpdate(old *ImportedService, peer string, u *Update, index uint
 		delete(next, key)
 	}
 	for _, in := range u.Put {
-		next[in.Key()] = in.withIndexes(prev[in.Key()], index)
+		next[in.Key()] = in.withIndexes(prev[in.Key()], raftIndex)
 	}
 	row.Instances = make([]*Instance, 0, len(next))
 	for _, in := range next {
@@ -268,10 +268,10 @@ func applyServiceUpdate(old *ImportedService, peer string, u *Update, index uint
 func (in *Instance) Key() Key { return Key{Node: in.Node.Node, ID: in.Service.ID} }
 
 // withIndexes returns a copy of the instance with this cluster's indexes. prev is its previous version, or nil.
-func (in *Instance) withIndexes(prev *Instance, index uint64) *Instance {
+func (in *Instance) withIndexes(prev *Instance, raftIndex uint64) *Instance {
 	row := *in
-	row.Node.CreateIndex, row.Node.ModifyIndex = index, index
-	row.Service.CreateIndex, row.Service.ModifyIndex, row.StatusIndex = index, index, index
+	row.Node.CreateIndex, row.Node.ModifyIndex = raftIndex, raftIndex
+	row.Service.CreateIndex, row.Service.ModifyIndex, row.StatusIndex = raftIndex, raftIndex, raftIndex
 	if prev != nil {
 		row.Node.CreateIndex, row.Service.CreateIndex = prev.Node.CreateIndex, prev.Service.CreateIndex
 		if prev.Status == in.Status {

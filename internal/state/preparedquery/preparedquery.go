@@ -162,8 +162,8 @@ func validateAgainstState(tx *store.Txn, q *Query) error {
 	return err
 }
 
-func lookupQuery(tx *store.Txn, index, key string) (*Query, error) {
-	row, err := tx.First(Table, index, key)
+func lookupQuery(tx *store.Txn, indexName, key string) (*Query, error) {
+	row, err := tx.First(Table, indexName, key)
 	if err != nil {
 		return nil, fmt.Errorf("get prepared query %q: %w", key, err)
 	}

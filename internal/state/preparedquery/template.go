@@ -73,24 +73,24 @@ func (v *templateVars) interpolateString(text string) (string, error) {
 }
 
 // interpolateValue replaces the expressions in all strings in value, including in lists and map values.
-func (v *templateVars) interpolateValue(path string, value any) (any, error) {
+func (v *templateVars) interpolateValue(fieldPath string, value any) (any, error) {
 	var err error
 	switch value := value.(type) {
 	case string:
 		text, err := v.interpolateString(value)
 		if err != nil {
-			return nil, fmt.Errorf("Bad evaluation for '%s' in %s: %w", value, path, err) //nolint:staticcheck // text of the public API
+			return nil, fmt.Errorf("Bad evaluation for '%s' in %s: %w", value, fieldPath, err) //nolint:staticcheck // text of the public API
 		}
 		return text, nil
 	case []any:
 		for i := range value {
-			if value[i], err = v.interpolateValue(fmt.Sprintf("%s[%d]", path, i), value[i]); err != nil {
+			if value[i], err = v.interpolateValue(fmt.Sprintf("%s[%d]", fieldPath, i), value[i]); err != nil {
 				return nil, err
 			}
 		}
 	case map[string]any:
 		for key := range value {
-			if value[key], err = v.interpolateValue(path+"."+key, value[key]); err != nil {
+			if value[key], err = v.interpolateValue(fieldPath+"."+key, value[key]); err != nil {
 				return nil, err
 			}
 		}

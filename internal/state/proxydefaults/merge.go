@@ -64,14 +64,14 @@ type defaults struct {
 }
 
 func defaultsFor(service string, source Source) defaults {
-	d := defaults{proxy: &entry.ProxyDefaults{}, service: serviceDefaults(source, service), source: source}
+	d := defaults{proxy: &entry.ProxyDefaults{}, service: serviceDefaultsOrEmpty(source, service), source: source}
 	if e, ok := source.Entry(entry.KindProxyDefaults, entry.GlobalName).(*entry.ProxyDefaults); ok {
 		d.proxy = e
 	}
 	return d
 }
 
-func serviceDefaults(source Source, service string) *entry.ServiceDefaults {
+func serviceDefaultsOrEmpty(source Source, service string) *entry.ServiceDefaults {
 	if e, ok := source.Entry(entry.KindServiceDefaults, service).(*entry.ServiceDefaults); ok {
 		return e
 	}
@@ -197,7 +197,7 @@ func (d *defaults) mergeUpstream(u *upstream, p *proxySettings) {
 	merged := opaqueConfig{}
 	setIfNonZero(merged, "protocol", d.upstreamProtocol(u))
 	gateway := ""
-	for _, from := range d.upstreamEntries(u) {
+	for _, from := range d.upstreamDefaultsAndOverrides(u) {
 		setIfNonZero(merged, "protocol", from.Protocol)
 		setIfNonZero(merged, "connect_timeout_ms", from.ConnectTimeoutMs)
 		setIfNonZero(merged, "limits", from.Limits)
@@ -215,7 +215,7 @@ func (d *defaults) mergeUpstream(u *upstream, p *proxySettings) {
 // upstreamProtocol returns the protocol of an upstream's destination service, or "" for the default.
 func (d *defaults) upstreamProtocol(u *upstream) string {
 	if u.DestinationName != entry.Wildcard && u.DestinationPeer == "" {
-		if protocol := serviceDefaults(d.source, u.DestinationName).Protocol; protocol != "" {
+		if protocol := serviceDefaultsOrEmpty(d.source, u.DestinationName).Protocol; protocol != "" {
 			return protocol
 		}
 	}
@@ -223,9 +223,9 @@ func (d *defaults) upstreamProtocol(u *upstream) string {
 	return protocol
 }
 
-// upstreamEntries returns the settings in the downstream's service-defaults that apply to an upstream, the most
+// upstreamDefaultsAndOverrides returns the settings in the downstream's service-defaults that apply to an upstream, the most
 // specific last.
-func (d *defaults) upstreamEntries(u *upstream) (list []*entry.Upstream) {
+func (d *defaults) upstreamDefaultsAndOverrides(u *upstream) (list []*entry.Upstream) {
 	if d.service.UpstreamConfig == nil {
 		return nil
 	}

@@ -26,12 +26,12 @@ func FindRestricted(document []byte, approved ...[]byte) (r Restricted) {
 	if len(document) == 0 {
 		return r
 	}
-	found, err := scanRestricted(document)
+	found, err := collectRestrictedSettings(document)
 	if err != nil {
 		return Restricted{EscapeHatch: true}
 	}
 	for _, other := range approved {
-		known, _ := scanRestricted(other) // an invalid document approves nothing
+		known, _ := collectRestrictedSettings(other) // an invalid document approves nothing
 		for s := range known {
 			delete(found, s)
 		}
@@ -39,7 +39,7 @@ func FindRestricted(document []byte, approved ...[]byte) (r Restricted) {
 	for s := range found {
 		r.EscapeHatch = r.EscapeHatch || s.name != keyExtensions
 	}
-	for _, x := range requiredExtensions(document) {
+	for _, x := range requiredEnvoyExtensions(document) {
 		if _, isNew := found[setting{keyExtensions, x.Name}]; isNew {
 			r.Unenforced = entry.CheckExtensionsEnforced([]entry.EnvoyExtension{x})
 			break
@@ -65,18 +65,18 @@ type setting struct{ name, value string }
 
 const keyExtensions = "envoyextensions"
 
-func scanRestricted(document []byte) (map[setting]struct{}, error) {
+func collectRestrictedSettings(document []byte) (map[setting]struct{}, error) {
 	found := map[setting]struct{}{}
 	if err := scanEscapeHatches(document, found); err != nil {
 		return nil, err
 	}
-	for _, x := range requiredExtensions(document) {
+	for _, x := range requiredEnvoyExtensions(document) {
 		found[setting{keyExtensions, x.Name}] = struct{}{}
 	}
 	return found, nil
 }
 
-func requiredExtensions(document []byte) []entry.EnvoyExtension {
+func requiredEnvoyExtensions(document []byte) []entry.EnvoyExtension {
 	var p struct{ EnvoyExtensions []entry.EnvoyExtension }
 	_ = json.Unmarshal(document, &p) // values of other types are skipped, and proxies cannot use them either
 	return slices.DeleteFunc(p.EnvoyExtensions, func(x entry.EnvoyExtension) bool { return !x.Required })

@@ -54,7 +54,7 @@ func TestRegistrationCannotDropARequiredExtension(t *testing.T) {
 		if settings, err = Merge(settings, "web", source); err != nil {
 			t.Fatal(err)
 		}
-		if got := len(requiredExtensions(settings)); got != 1 {
+		if got := len(requiredEnvoyExtensions(settings)); got != 1 {
 			t.Errorf("%s has %d required extensions, want 1", settings, got)
 		}
 	}

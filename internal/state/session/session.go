@@ -65,13 +65,13 @@ func Module() store.Module {
 		},
 		Triggers: []store.Trigger{
 			{Name: "session.sessions-of-node", Table: catalog.TableNodes, OnDelete: func(tx *store.WriteTxn, row any) error {
-				return invalidateOnNode(tx, row.(*catalog.Node).Node, func(*Session) bool { return true })
+				return invalidateNodeSessions(tx, row.(*catalog.Node).Node, func(*Session) bool { return true })
 			}},
 			{Name: "session.sessions-of-check", Table: catalog.TableChecks, OnDelete: func(tx *store.WriteTxn, row any) error {
-				return invalidateByCheck(tx, row.(*catalog.Check))
+				return invalidateSessionsOfCheck(tx, row.(*catalog.Check))
 			}, OnPut: func(tx *store.WriteTxn, row any) error {
 				if c := row.(*catalog.Check); c.Status == api.Critical {
-					return invalidateByCheck(tx, c)
+					return invalidateSessionsOfCheck(tx, c)
 				}
 				return nil
 			}},
@@ -139,9 +139,9 @@ func applyInvalidate(tx *store.WriteTxn, e *Invalidation) (any, error) {
 	return nil, nil
 }
 
-// invalidateByCheck invalidates the sessions that depend on a check.
-func invalidateByCheck(tx *store.WriteTxn, c *catalog.Check) error {
-	return invalidateOnNode(tx, c.Node, func(s *Session) bool {
+// invalidateSessionsOfCheck invalidates the sessions that depend on a check.
+func invalidateSessionsOfCheck(tx *store.WriteTxn, c *catalog.Check) error {
+	return invalidateNodeSessions(tx, c.Node, func(s *Session) bool {
 		for id := range s.CheckIDs {
 			if id == c.CheckID {
 				return true
@@ -151,8 +151,8 @@ func invalidateByCheck(tx *store.WriteTxn, c *catalog.Check) error {
 	})
 }
 
-// invalidateOnNode invalidates a node's sessions for which match returns true.
-func invalidateOnNode(tx *store.WriteTxn, node string, match func(*Session) bool) error {
+// invalidateNodeSessions invalidates a node's sessions for which match returns true.
+func invalidateNodeSessions(tx *store.WriteTxn, node string, match func(*Session) bool) error {
 	sessions, _, err := ListByNode(nil, tx.Txn, node)
 	if err != nil {
 		return err
@@ -243,8 +243,8 @@ func ListByNode(ws store.WatchSet, tx *store.Txn, node string) ([]*Session, quer
 	return listByIndex(ws, tx, byNode+"_prefix", strings.ToLower(node))
 }
 
-func listByIndex(ws store.WatchSet, tx *store.Txn, index string, args ...any) ([]*Session, query.Result, error) {
-	it, err := tx.Get(Table, index, args...)
+func listByIndex(ws store.WatchSet, tx *store.Txn, indexName string, args ...any) ([]*Session, query.Result, error) {
+	it, err := tx.Get(Table, indexName, args...)
 	if err != nil {
 		return nil, query.Result{}, fmt.Errorf("list sessions: %w", err)
 	}

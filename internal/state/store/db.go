@@ -30,7 +30,7 @@ type generation struct {
 }
 
 func newGeneration(data *tables.DB) *generation {
-	return &generation{data: data, abandoned: make(chan struct{}), offset: indexOffset(data.Read())}
+	return &generation{data: data, abandoned: make(chan struct{}), offset: restoreIndexOffset(data.Read())}
 }
 
 // Open creates an empty state with the tables of the modules. It fails if two modules declare the same table or
@@ -92,30 +92,30 @@ func (d *DB) Apply(entries []Entry) []Result {
 	results := make([]Result, len(entries))
 	begin := 0
 	for i := range entries {
-		if isRestore(entries[i].Type) {
-			d.applyRows(entries[begin:i], results[begin:i])
-			results[i] = d.applyRestore(entries[i])
+		if isRestoreCommand(entries[i].Type) {
+			d.applyBatchOrOneByOne(entries[begin:i], results[begin:i])
+			results[i] = d.applyRestoreEntry(entries[i])
 			begin = i + 1
 		}
 	}
-	d.applyRows(entries[begin:], results[begin:])
+	d.applyBatchOrOneByOne(entries[begin:], results[begin:])
 	return results
 }
 
-// applyRows applies entries that change rows.
-func (d *DB) applyRows(entries []Entry, results []Result) {
-	if len(entries) == 0 || d.applyBatch(entries, results) {
+// applyBatchOrOneByOne applies entries that change rows.
+func (d *DB) applyBatchOrOneByOne(entries []Entry, results []Result) {
+	if len(entries) == 0 || d.tryApplyInOneTxn(entries, results) {
 		return
 	}
 	// An entry failed after its first write. A transaction cannot be partially rolled back, so each entry gets its own.
 	for i := range entries {
-		d.applyBatch(entries[i:i+1], results[i:i+1])
+		d.tryApplyInOneTxn(entries[i:i+1], results[i:i+1])
 	}
 }
 
-// applyBatch applies entries in one transaction. If one of several entries fails after its first write, it
+// tryApplyInOneTxn applies entries in one transaction. If one of several entries fails after its first write, it
 // changes nothing and returns false.
-func (d *DB) applyBatch(entries []Entry, results []Result) bool {
+func (d *DB) tryApplyInOneTxn(entries []Entry, results []Result) bool {
 	d.commitMu.Lock()
 	defer d.commitMu.Unlock()
 	g := d.current.Load()
@@ -177,7 +177,7 @@ type indexUpdate struct {
 
 func (tx *WriteTxn) flushIndexesAndCounters() {
 	for _, t := range tx.touched {
-		tx.setIndex(t.table, t.index)
+		tx.putLastChangeIndex(t.table, t.index)
 	}
 	for _, c := range tx.counters {
 		if err := tx.Insert(tableCounters, &c); err != nil {
@@ -186,7 +186,7 @@ func (tx *WriteTxn) flushIndexesAndCounters() {
 	}
 }
 
-func (tx *WriteTxn) setIndex(name string, index Index) {
+func (tx *WriteTxn) putLastChangeIndex(name string, index Index) {
 	if err := tx.Insert(tableIndexes, &IndexRow{Name: name, Value: index}); err != nil {
 		panic(fmt.Sprintf("store: move index of %q: %v", name, err)) // unreachable: the schema is static
 	}

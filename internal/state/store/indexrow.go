@@ -27,7 +27,7 @@ type CounterRow struct {
 	Value int64  `msg:"v"`
 }
 
-func indexModule() Module {
+func builtinModule() Module {
 	return Module{Name: "store", Commands: restoreCommands(), Tables: []Table{{
 		Schema: &TableSchema{Name: tableIndexes, Indexes: map[string]*IndexSchema{
 			IndexID: {Name: IndexID, Unique: true, Indexer: Key(func(r *IndexRow) string { return r.Name })},

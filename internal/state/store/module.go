@@ -132,7 +132,7 @@ func compileSchema(modules []Module) (*schema, error) {
 		triggers: map[string]tableTriggers{},
 	}
 	var declared []*TableSchema
-	for _, m := range append([]Module{indexModule()}, modules...) {
+	for _, m := range append([]Module{builtinModule()}, modules...) {
 		for _, t := range m.Tables {
 			name := t.Schema.Name
 			if _, ok := s.tables[name]; ok {

@@ -38,8 +38,8 @@ const maxRestoreIndex Index = 3 << 51
 // report at least this one.
 func RestoreIndex(tx *Txn) Index { return MaxIndex(tx, indexRestored) }
 
-// indexOffset returns the difference between the index of an entry and its position in the log.
-func indexOffset(tx *Txn) Index {
+// restoreIndexOffset returns the difference between the index of an entry and its position in the log.
+func restoreIndexOffset(tx *Txn) Index {
 	position := MaxIndex(tx, indexRestoredLog)
 	if position == 0 {
 		return 0
@@ -107,28 +107,28 @@ func (d *DB) PendingRestoreID() string {
 	return ""
 }
 
-func isRestore(typ uint8) bool { return typ == TypeStage || typ == TypeReplace }
+func isRestoreCommand(typ uint8) bool { return typ == TypeStage || typ == TypeReplace }
 
-// applyRestore performs a Stage or Replace entry.
-func (d *DB) applyRestore(e Entry) Result {
+// applyRestoreEntry performs a Stage or Replace entry.
+func (d *DB) applyRestoreEntry(e Entry) Result {
 	if e.Type == TypeStage {
 		var s Stage
 		if err := codec.Decode(e.Body, &s); err != nil {
 			return Result{Err: err}
 		}
-		return Result{Err: d.applyStage(&s)}
+		return Result{Err: d.stageRestoreRows(&s)}
 	}
 	var r Replace
 	if err := codec.Decode(e.Body, &r); err != nil {
 		return Result{Err: err}
 	}
-	return Result{Err: d.applyReplace(e.Index, &r)}
+	return Result{Err: d.activateStagedRestore(e.Index, &r)}
 }
 
 var errOtherRestore = failure.New(failure.Conflict, "another restore has begun, or an entry is missing")
 
-// applyStage adds rows to the staged state. If it fails, it discards the staged state.
-func (d *DB) applyStage(s *Stage) error {
+// stageRestoreRows adds rows to the staged state. If it fails, it discards the staged state.
+func (d *DB) stageRestoreRows(s *Stage) error {
 	cur := d.staged.Load()
 	if s.Seq == 0 {
 		cur = nil
@@ -173,9 +173,9 @@ func (d *DB) decodeAndInsert(tx *Txn, table string, b []byte) error {
 	return nil
 }
 
-// applyReplace makes the staged state the current one. position is the entry's log position. Rows keep their indexes;
+// activateStagedRestore makes the staged state the current one. position is the entry's log position. Rows keep their indexes;
 // table indexes are set to the restore index.
-func (d *DB) applyReplace(position uint64, r *Replace) error {
+func (d *DB) activateStagedRestore(logPosition uint64, r *Replace) error {
 	cur := d.current.Load()
 	data := cur.data
 	if !r.InPlace {
@@ -187,7 +187,7 @@ func (d *DB) applyReplace(position uint64, r *Replace) error {
 		data = next.data
 	}
 	from := RestoreSources{Current: cur.data.Read(), Backup: data.Read()}
-	tx := &WriteTxn{Txn: data.Write(), Index: position + cur.offset, schema: d.schema}
+	tx := &WriteTxn{Txn: data.Write(), Index: logPosition + cur.offset, schema: d.schema}
 	defer tx.Abort()
 	for name, t := range d.schema.tables {
 		if t.KeepOnRestore {
@@ -214,13 +214,13 @@ func (d *DB) applyReplace(position uint64, r *Replace) error {
 		return fmt.Errorf("walk table %s: %w", tableIndexes, err)
 	}
 	for _, row := range append(Collect[IndexRow](it), &IndexRow{Name: indexRestored}) {
-		tx.setIndex(row.Name, tx.Index)
+		tx.putLastChangeIndex(row.Name, tx.Index)
 	}
 	if r.Jump > 0 {
-		tx.setIndex(indexRestoredLog, position)
+		tx.putLastChangeIndex(indexRestoredLog, logPosition)
 	}
 	tx.Commit()
-	d.swapGeneration(newGeneration(data))
+	d.replaceStateAndNotify(newGeneration(data))
 	return nil
 }
 

@@ -143,12 +143,12 @@ func (d *DB) Load(r io.Reader) error {
 	tx.Commit()
 	staging.Commit()
 	d.staged.Store(restore)
-	d.swapGeneration(newGeneration(next))
+	d.replaceStateAndNotify(newGeneration(next))
 	return nil
 }
 
-// swapGeneration makes fresh the current state.
-func (d *DB) swapGeneration(next *generation) {
+// replaceStateAndNotify makes next the current state, wakes blocking queries and notifies the subscribers.
+func (d *DB) replaceStateAndNotify(next *generation) {
 	d.commitMu.Lock()
 	defer d.commitMu.Unlock()
 	old := d.current.Swap(next)

@@ -32,8 +32,8 @@ const (
 func Module() store.Module {
 	return store.Module{Name: "txn", Commands: []store.Command{
 		store.NewCommand(TypeApply, "txn.apply", applyTxn).WithFormat(2),
-		store.NewCommand(TypeScopedApply, "txn.apply-scoped", applyScoped).WithFormat(5),
-		store.NewCommand(TypeStrictApply, "txn.apply-strict", applyStrict).WithFormat(6),
+		store.NewCommand(TypeScopedApply, "txn.apply-scoped", applyScopedTxn).WithFormat(5),
+		store.NewCommand(TypeStrictApply, "txn.apply-strict", applyStrictScopedTxn).WithFormat(6),
 	}}
 }
 
@@ -77,22 +77,22 @@ func (o *Op) IsReadOnly() bool {
 
 // applyTxn applies a transaction. Its result is a []Result. It fails with Errors if operations failed.
 func applyTxn(tx *store.WriteTxn, t *Txn) (any, error) {
-	return runOps(t.Ops, func(o *Op) ([]Result, error) { return o.apply(tx, t.At) })
+	return runOpsCollectingErrors(t.Ops, func(o *Op) ([]Result, error) { return o.apply(tx, t.At) })
 }
 
-// applyScoped is like applyTxn, and fails with catalog.ErrOutOfScope if an operation would exceed the scope in the
+// applyScopedTxn is like applyTxn, and fails with catalog.ErrOutOfScope if an operation would exceed the scope in the
 // state that the preceding operations have left.
-func applyScoped(tx *store.WriteTxn, s *ScopedTxn) (any, error) {
+func applyScopedTxn(tx *store.WriteTxn, s *ScopedTxn) (any, error) {
 	return s.applyInScope(tx, (*Op).apply)
 }
 
-// applyStrict is like applyScoped, with the rules of [Op.applyStrict].
-func applyStrict(tx *store.WriteTxn, s *ScopedTxn) (any, error) {
-	return s.applyInScope(tx, (*Op).applyStrict)
+// applyStrictScopedTxn is like applyScopedTxn, with the rules of [Op.applyWithStrictCAS].
+func applyStrictScopedTxn(tx *store.WriteTxn, s *ScopedTxn) (any, error) {
+	return s.applyInScope(tx, (*Op).applyWithStrictCAS)
 }
 
 func (s *ScopedTxn) applyInScope(tx *store.WriteTxn, apply func(*Op, *store.WriteTxn, int64) ([]Result, error)) (any, error) {
-	return runOps(s.Txn.Ops, func(o *Op) ([]Result, error) {
+	return runOpsCollectingErrors(s.Txn.Ops, func(o *Op) ([]Result, error) {
 		if o.WritesCatalog() {
 			if err := s.Scope.Check(o.Effects(tx.Txn)); err != nil {
 				return nil, err
@@ -109,17 +109,17 @@ func (o *Op) apply(tx *store.WriteTxn, now int64) ([]Result, error) {
 	return o.applyWrite(tx, now)
 }
 
-// applyStrict is apply with two Consul rules that the older command types did not enforce: delete-cas of a missing
+// applyWithStrictCAS is apply with two Consul rules that the older command types did not enforce: delete-cas of a missing
 // node, service or check fails, and cas of a node compares the index of the node with that name, whatever its ID.
-func (o *Op) applyStrict(tx *store.WriteTxn, now int64) ([]Result, error) {
+func (o *Op) applyWithStrictCAS(tx *store.WriteTxn, now int64) ([]Result, error) {
 	switch {
 	case o.WritesCatalog() && o.Verb == DeleteCAS:
-		if _, index, err := o.lookupObject(tx.Txn); err != nil || index == 0 {
+		if _, index, err := o.lookupCatalogObject(tx.Txn); err != nil || index == 0 {
 			return nil, cmp.Or(err, invalidf("failed to delete %s, index is stale", o.describeObject()))
 		}
 	case o.On == Node && o.Verb == CAS && o.Node.Node != "":
 		named := Op{On: Node, Node: &catalog.Node{Node: o.Node.Node}}
-		if _, index, err := named.lookupObject(tx.Txn); err != nil || index != o.Index {
+		if _, index, err := named.lookupCatalogObject(tx.Txn); err != nil || index != o.Index {
 			return nil, cmp.Or(err, invalidf("failed to set %s, index is stale", named.describeObject()))
 		}
 		set := *o
@@ -155,10 +155,10 @@ func (o *Op) Effects(tx *store.Txn) *catalog.Effects {
 
 // ReadOps performs operations that only read.
 func ReadOps(tx *store.Txn, ops []*Op) ([]Result, error) {
-	return runOps(ops, func(o *Op) ([]Result, error) { return o.applyRead(tx) })
+	return runOpsCollectingErrors(ops, func(o *Op) ([]Result, error) { return o.applyRead(tx) })
 }
 
-func runOps(ops []*Op, do func(*Op) ([]Result, error)) ([]Result, error) {
+func runOpsCollectingErrors(ops []*Op, do func(*Op) ([]Result, error)) ([]Result, error) {
 	var all []Result
 	var failed Errors
 	for i, o := range ops {
@@ -217,9 +217,9 @@ func (o *Op) applyRead(tx *store.Txn) ([]Result, error) {
 	}
 	switch o.On {
 	case Key:
-		return o.readKey(tx)
+		return o.applyKVRead(tx)
 	case Node, Service, Check:
-		found, _, err := o.lookupObject(tx)
+		found, _, err := o.lookupCatalogObject(tx)
 		if err == nil && found == (Result{}) {
 			err = o.NotFoundError()
 		}
@@ -229,7 +229,7 @@ func (o *Op) applyRead(tx *store.Txn) ([]Result, error) {
 	}
 }
 
-func (o *Op) readKey(tx *store.Txn) ([]Result, error) {
+func (o *Op) applyKVRead(tx *store.Txn) ([]Result, error) {
 	if o.Verb == GetTree {
 		entries, _, err := kv.List(context.Background(), nil, tx, o.Key)
 		results := make([]Result, len(entries))
@@ -265,16 +265,16 @@ func (o *Op) applyWrite(tx *store.WriteTxn, now int64) ([]Result, error) {
 		return nil, err
 	}
 	if o.On == Key {
-		if err := o.writeKey(tx, now); err != nil || o.Verb == CheckNotExists || strings.HasPrefix(string(o.Verb), string(Delete)) {
+		if err := o.applyKVWrite(tx, now); err != nil || o.Verb == CheckNotExists || strings.HasPrefix(string(o.Verb), string(Delete)) {
 			return nil, err
 		}
 		e, _, err := kv.Get(nil, tx.Txn, o.Key)
 		return []Result{{Key: e}}, err
 	}
-	return o.writeObject(tx, now)
+	return o.writeOrDeleteCatalogObject(tx, now)
 }
 
-func (o *Op) writeKey(tx *store.WriteTxn, now int64) error {
+func (o *Op) applyKVWrite(tx *store.WriteTxn, now int64) error {
 	c := kv.Change{Key: o.Key, Value: o.Value, Flags: o.Flags, Index: o.Index, Time: now}
 	switch o.Verb {
 	case Set:
@@ -335,31 +335,31 @@ func (o *Op) lockKey(tx *store.WriteTxn, now int64) error {
 
 // ExistingObject returns the node, service or check that the operation reads or changes; the zero Result for none.
 func (o *Op) ExistingObject(tx *store.Txn) (Result, error) {
-	r, _, err := o.lookupObject(tx)
+	r, _, err := o.lookupCatalogObject(tx)
 	return r, err
 }
 
-// lookupObject returns the current node, service or check, or the zero Result, and its ModifyIndex.
-func (o *Op) lookupObject(tx *store.Txn) (r Result, index uint64, err error) {
+// lookupCatalogObject returns the current node, service or check, or the zero Result, and its ModifyIndex.
+func (o *Op) lookupCatalogObject(tx *store.Txn) (r Result, modifyIndex uint64, err error) {
 	switch o.On {
 	case Node:
 		r.Node, err = o.lookupNode(tx)
 		if r.Node != nil {
-			index = r.Node.ModifyIndex
+			modifyIndex = r.Node.ModifyIndex
 		}
 	case Service:
 		r.Service, err = catalog.ServiceByID(tx, o.Node.Node, o.serviceID())
 		if r.Service != nil {
-			index = r.Service.ModifyIndex
+			modifyIndex = r.Service.ModifyIndex
 		}
 	case Check:
 		r.Check, err = catalog.CheckByID(tx, o.Check.Node, o.checkID())
 		if r.Check != nil {
-			index = r.Check.ModifyIndex
+			modifyIndex = r.Check.ModifyIndex
 		}
 	default:
 	}
-	return r, index, err
+	return r, modifyIndex, err
 }
 
 // lookupNode returns the node of an operation on a node, or nil. The ID takes precedence over the name.
@@ -388,8 +388,8 @@ func (o *Op) describeObject() string {
 // NotFoundError returns the error of an operation that reads a node, service or check that does not exist.
 func (o *Op) NotFoundError() error { return invalidf("%s doesn't exist", o.describeObject()) }
 
-func (o *Op) writeObject(tx *store.WriteTxn, now int64) ([]Result, error) {
-	_, index, err := o.lookupObject(tx.Txn)
+func (o *Op) writeOrDeleteCatalogObject(tx *store.WriteTxn, now int64) ([]Result, error) {
+	_, index, err := o.lookupCatalogObject(tx.Txn)
 	if err != nil {
 		return nil, err
 	}
@@ -407,7 +407,7 @@ func (o *Op) writeObject(tx *store.WriteTxn, now int64) ([]Result, error) {
 	if err := o.registerObject(tx, now); err != nil {
 		return nil, err
 	}
-	stored, _, err := o.lookupObject(tx.Txn)
+	stored, _, err := o.lookupCatalogObject(tx.Txn)
 	return []Result{stored}, err
 }
 

@@ -47,8 +47,8 @@ func Module() store.Module {
 			New: func() codec.Message { return new(Row) },
 		}},
 		Commands: []store.Command{
-			store.NewCommand(TypeAssign, "virtualip.assign", applyAssignment).WithFormat(3),
-			store.NewCommand(TypeReplace, "virtualip.replace", applyReplacement).WithFormat(3),
+			store.NewCommand(TypeAssign, "virtualip.assign", applyAssignAutomaticIPs).WithFormat(3),
+			store.NewCommand(TypeReplace, "virtualip.replace", applyReplaceManualIPs).WithFormat(3),
 		},
 		// Clients may still know an address that was assigned after the backup, so no other service may get it.
 		OnRestore: func(tx *store.WriteTxn, from store.RestoreSources) error {
@@ -91,8 +91,8 @@ func CanAssign(service string) bool {
 	return service != "" && len(strings.ToLower(service)) <= store.MaxKeyBytes
 }
 
-// applyAssignment applies an Assignment. It has no result.
-func applyAssignment(tx *store.WriteTxn, a *Assignment) (any, error) {
+// applyAssignAutomaticIPs applies an Assignment. It has no result.
+func applyAssignAutomaticIPs(tx *store.WriteTxn, a *Assignment) (any, error) {
 	for _, service := range a.Services {
 		if _, err := getOrAssign(tx, service); err != nil {
 			return nil, err
@@ -115,8 +115,8 @@ func getOrAssign(tx *store.WriteTxn, service string) (*Row, error) {
 	return row, tx.Put(TableServices, row)
 }
 
-// applyReplacement applies a Replacement. The result is a list of the services that lost an address.
-func applyReplacement(tx *store.WriteTxn, r *Replacement) (any, error) {
+// applyReplaceManualIPs applies a Replacement. The result is a list of the services that lost an address.
+func applyReplaceManualIPs(tx *store.WriteTxn, r *Replacement) (any, error) {
 	target, err := getOrAssign(tx, r.Service)
 	if err != nil {
 		return nil, err

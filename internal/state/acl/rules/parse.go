@@ -238,7 +238,7 @@ func (p *parser) parseRuleBody(r Rule, v hclfile.Value, at hclfile.Origin) error
 				r.Intentions, _, err = p.parseLevel("service intentions", m.Value, Rule{})
 			case word == "sentinel": // ignored: belongs to another Consul edition
 			default:
-				if _, nested := m.Value.Data.(hclfile.Object); nested || isBlocks(m.Value) {
+				if _, nested := m.Value.Data.(hclfile.Object); nested || isList(m.Value) {
 					return p.invalidPolicyError(string(r.Resource), m.KeyAt, "the rule has a second name, %q", m.Key)
 				}
 				return p.invalidPolicyError(string(r.Resource), m.KeyAt, "the rule for %q has the unknown member %q%s", r.Name, m.Key, suggest.Hint(word, []string{"policy", "intentions"}))
@@ -255,7 +255,7 @@ func (p *parser) parseRuleBody(r Rule, v hclfile.Value, at hclfile.Origin) error
 	return nil
 }
 
-func isBlocks(v hclfile.Value) bool {
+func isList(v hclfile.Value) bool {
 	_, list := v.Data.([]hclfile.Value)
 	return list
 }

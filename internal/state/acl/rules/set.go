@@ -57,16 +57,16 @@ type ruleIndex struct {
 	fold bool
 }
 
-// foldsCase reports whether the names of a resource are case-insensitive. It must be true wherever the store folds case.
+// hasCaseInsensitiveNames reports whether the names of a resource are case-insensitive. It must be true wherever the store folds case.
 // Otherwise another spelling reaches the same object without matching the rule that protects it. Agent and session rules
 // name nodes.
-func foldsCase(r authz.Resource) bool { return r != authz.Key && r != authz.Event }
+func hasCaseInsensitiveNames(r authz.Resource) bool { return r != authz.Key && r != authz.Event }
 
-func newRuleIndex(fold bool) *ruleIndex {
+func newRuleIndex(foldCase bool) *ruleIndex {
 	return &ruleIndex{
 		exact:  map[string]grant{},
 		prefix: map[string]grant{},
-		fold:   fold,
+		fold:   foldCase,
 	}
 }
 
@@ -79,13 +79,13 @@ func (n *ruleIndex) normalizeName(name string) string {
 }
 
 // addRule merges a rule with those that have the same name.
-func (n *ruleIndex) addRule(policy string, r Rule) {
+func (n *ruleIndex) addRule(policyName string, r Rule) {
 	key := n.normalizeName(r.Name)
 	if !r.Prefix {
-		n.exact[key] = n.exact[key].mergeRule(policy, r)
+		n.exact[key] = n.exact[key].mergeRule(policyName, r)
 		return
 	}
-	n.prefix[key] = n.prefix[key].mergeRule(policy, r)
+	n.prefix[key] = n.prefix[key].mergeRule(policyName, r)
 	at, found := slices.BinarySearchFunc(n.lengths, len(key), func(a, b int) int { return cmp.Compare(b, a) })
 	if !found {
 		n.lengths = slices.Insert(n.lengths, at, len(key))
@@ -108,7 +108,7 @@ func NewSet(policies []Policy, defaultAllow bool) *Set {
 				continue
 			}
 			if s.named[r.Resource] == nil {
-				s.named[r.Resource] = newRuleIndex(foldsCase(r.Resource))
+				s.named[r.Resource] = newRuleIndex(hasCaseInsensitiveNames(r.Resource))
 			}
 			s.named[r.Resource].addRule(p.Name, r)
 			if r.Resource == authz.Service {
@@ -194,7 +194,7 @@ func (n *ruleIndex) longestPrefixGrant(name string) (grant, bool) {
 // Certificates and the sources of intentions are case-sensitive, so a token for "web" must not be able to act as "WEB",
 // which an intention that denies "web" would not match.
 func (s *Set) effectiveLevel(r authz.Resource, name string, a authz.Access) (Level, grant) {
-	level, g := s.matchRule(r, name, a)
+	level, g := s.matchRuleIgnoringExactCase(r, name, a)
 	switch {
 	case a != authz.Write || level != Write:
 	case r == authz.Service:
@@ -209,8 +209,8 @@ func (s *Set) effectiveLevel(r authz.Resource, name string, a authz.Access) (Lev
 	return level, g
 }
 
-// matchRule is effectiveLevel without the exact-case check for service writes.
-func (s *Set) matchRule(r authz.Resource, name string, a authz.Access) (Level, grant) {
+// matchRuleIgnoringExactCase is effectiveLevel without the exact-case check for service writes.
+func (s *Set) matchRuleIgnoringExactCase(r authz.Resource, name string, a authz.Access) (Level, grant) {
 	switch r {
 	case authz.Intention:
 		if name == authz.AllServices {
@@ -245,9 +245,9 @@ func (s *Set) matchRule(r authz.Resource, name string, a authz.Access) (Level, g
 }
 
 // intentionsLevel returns the level for the intentions of a service to which the grant applies.
-func (s *Set) intentionsLevel(g grant, ok bool) Level {
+func (s *Set) intentionsLevel(g grant, hasRule bool) Level {
 	switch {
-	case !ok:
+	case !hasRule:
 		return s.fallback
 	case g.intentions != 0:
 		return g.intentions

@@ -37,33 +37,33 @@ type Change struct {
 func Reconcile(src Source, datacenter string, now time.Time) []Change {
 	u := &reconciler{Source: src, chains: discochain.NewChecker(src, datacenter), now: now, gateways: map[string]*gateway{}, protocols: map[string]string{}}
 	for _, e := range src.List(entry.KindAPIGateway) {
-		g := u.resolveGateway(e.(*entry.APIGateway))
+		g := u.resolveGatewayRefs(e.(*entry.APIGateway))
 		u.gateways[strings.ToLower(g.Name)] = g
 	}
 	for _, e := range src.List(entry.KindHTTPRoute) {
 		r := e.(*entry.HTTPRoute)
 		changed := *r
 		changed.Status = u.bindRoute(&route{
-			ref: entry.Reference{Kind: r.Kind, Name: r.Name}, protocol: "http", parents: r.Parents, services: httpServices(r),
+			ref: entry.Reference{Kind: r.Kind, Name: r.Name}, protocol: "http", parents: r.Parents, services: httpRouteServiceNames(r),
 			hostnames: r.Hostnames, missingProvider: u.firstMissingJWTProvider(routeJWTs(r)...),
 		}, r.Status)
-		u.addIfChanged(&changed, !reflect.DeepEqual(changed.Status, r.Status))
+		u.queueWriteIfChanged(&changed, !reflect.DeepEqual(changed.Status, r.Status))
 	}
 	for _, e := range src.List(entry.KindTCPRoute) {
 		r := e.(*entry.TCPRoute)
 		changed := *r
 		changed.Status = u.bindRoute(&route{
-			ref: entry.Reference{Kind: r.Kind, Name: r.Name}, protocol: "tcp", parents: r.Parents, services: tcpServices(r),
+			ref: entry.Reference{Kind: r.Kind, Name: r.Name}, protocol: "tcp", parents: r.Parents, services: tcpRouteServiceNames(r),
 		}, r.Status)
-		u.addIfChanged(&changed, !reflect.DeepEqual(changed.Status, r.Status))
+		u.queueWriteIfChanged(&changed, !reflect.DeepEqual(changed.Status, r.Status))
 	}
 	for _, e := range src.List(entry.KindAPIGateway) {
 		g := u.gateways[strings.ToLower(e.(*entry.APIGateway).Name)]
 		changed := *g.APIGateway
 		changed.Status = u.buildStatus(g.statusConditions(), g.Status)
-		u.addIfChanged(&changed, !reflect.DeepEqual(changed.Status, g.Status))
+		u.queueWriteIfChanged(&changed, !reflect.DeepEqual(changed.Status, g.Status))
 		old, _ := src.Entry(entry.KindBoundAPIGateway, g.Name).(*entry.BoundAPIGateway)
-		u.addIfChanged(&g.bound, old == nil || !reflect.DeepEqual(&g.bound, old))
+		u.queueWriteIfChanged(&g.bound, old == nil || !reflect.DeepEqual(&g.bound, old))
 	}
 	for _, e := range src.List(entry.KindBoundAPIGateway) {
 		if kind, name := e.Key(); u.gateways[strings.ToLower(name)] == nil {
@@ -82,7 +82,7 @@ type reconciler struct {
 	changes   []Change
 }
 
-func (u *reconciler) addIfChanged(e entry.Entry, changed bool) {
+func (u *reconciler) queueWriteIfChanged(e entry.Entry, changed bool) {
 	if changed {
 		kind, name := e.Key()
 		u.changes = append(u.changes, Change{kind, name, e})
@@ -129,7 +129,7 @@ type gateway struct {
 // missingRefs contains the first missing certificate and the first missing JWT provider, or "".
 type missingRefs struct{ certificate, provider string }
 
-func (u *reconciler) resolveGateway(e *entry.APIGateway) *gateway {
+func (u *reconciler) resolveGatewayRefs(e *entry.APIGateway) *gateway {
 	g := &gateway{APIGateway: e, invalid: make([]missingRefs, len(e.Listeners))}
 	g.bound = entry.BoundAPIGateway{
 		Head:      entry.Head{Kind: entry.KindBoundAPIGateway, Name: e.Name},
@@ -238,7 +238,7 @@ func (u *reconciler) serviceProtocol(service string) string {
 }
 
 // bindToListeners binds a route to the listener that parent names, or to all that fit if it names none. It fails if there is none.
-func (g *gateway) bindToListeners(r *route, parent entry.Reference, accepted bool) error {
+func (g *gateway) bindToListeners(r *route, parent entry.Reference, routeAccepted bool) error {
 	failed := fmt.Errorf("failed to bind route %s to gateway %s with listener '%s'", r.ref.Name, g.Name, parent.SectionName)
 	bound := false
 	for i, l := range g.Listeners {
@@ -248,7 +248,7 @@ func (g *gateway) bindToListeners(r *route, parent entry.Reference, accepted boo
 		switch {
 		case !g.isAccepted():
 			return fmt.Errorf("failed to bind route to gateway %s: gateway has not been accepted", g.Name)
-		case !accepted:
+		case !routeAccepted:
 			return fmt.Errorf("failed to bind route to gateway %s: route has not been accepted", g.Name)
 		case l.Protocol != r.protocol:
 			if parent.SectionName != "" {
@@ -268,8 +268,8 @@ func (g *gateway) bindToListeners(r *route, parent entry.Reference, accepted boo
 }
 
 // attachRoute binds a route to a listener.
-func (g *gateway) attachRoute(listener int, r *route) {
-	l := &g.bound.Listeners[listener]
+func (g *gateway) attachRoute(listenerIndex int, r *route) {
+	l := &g.bound.Listeners[listenerIndex]
 	if !slices.Contains(l.Routes, r.ref) {
 		l.Routes = append(l.Routes, r.ref)
 	}
@@ -282,12 +282,12 @@ func (g *gateway) attachRoute(listener int, r *route) {
 
 // hostnameMatches reports whether a listener's hostname matches one of names; it does if either is empty.
 // "*.example.com" includes example.com.
-func hostnameMatches(listener string, names []string) bool {
-	if listener == "" || len(names) == 0 {
+func hostnameMatches(listenerHostname string, routeHostnames []string) bool {
+	if listenerHostname == "" || len(routeHostnames) == 0 {
 		return true
 	}
-	domain, wildcard := strings.CutPrefix(strings.ToLower(listener), "*.")
-	return slices.ContainsFunc(names, func(name string) bool {
+	domain, wildcard := strings.CutPrefix(strings.ToLower(listenerHostname), "*.")
+	return slices.ContainsFunc(routeHostnames, func(name string) bool {
 		name = strings.ToLower(name)
 		return name == domain || wildcard && strings.HasSuffix(name, "."+domain)
 	})
@@ -316,7 +316,7 @@ func policyJWT(p *entry.GatewayPolicy) *entry.IntentionJWT {
 	return p.JWT
 }
 
-func httpServices(r *entry.HTTPRoute) []string {
+func httpRouteServiceNames(r *entry.HTTPRoute) []string {
 	var names []string
 	for _, rule := range r.Rules {
 		for _, s := range rule.Services {
@@ -326,7 +326,7 @@ func httpServices(r *entry.HTTPRoute) []string {
 	return names
 }
 
-func tcpServices(r *entry.TCPRoute) []string {
+func tcpRouteServiceNames(r *entry.TCPRoute) []string {
 	var names []string
 	for _, s := range r.Services {
 		names = append(names, s.Name)

@@ -29,24 +29,24 @@ type Iterator interface {
 }
 
 // resolveLookup returns the lookup for an index name, and the key for args.
-func (tx *Txn) resolveLookup(table, name string, args []any) (indexLookup, []byte, error) {
+func (tx *Txn) resolveLookup(table, indexName string, args []any) (indexLookup, []byte, error) {
 	t := tx.db.tables[table]
 	if t == nil {
 		return indexLookup{}, nil, errNoTable(table)
 	}
-	s, ok := t.lookups[name]
+	s, ok := t.lookups[indexName]
 	if !ok {
-		return indexLookup{}, nil, fmt.Errorf("table %s has no index %q", table, name)
+		return indexLookup{}, nil, fmt.Errorf("table %s has no index %q", table, indexName)
 	}
 	key, err := s.keyFromArgs(args)
 	if err != nil {
-		return indexLookup{}, nil, fmt.Errorf("search index %s of table %s: %w", name, table, err)
+		return indexLookup{}, nil, fmt.Errorf("search index %s of table %s: %w", indexName, table, err)
 	}
 	return s, key, nil
 }
 
-// readTree returns the current tree of an index.
-func (tx *Txn) readTree(x *index) *tree {
+// treeForReading returns the current tree of an index.
+func (tx *Txn) treeForReading(x *index) *tree {
 	if tx.writes {
 		if changed := tx.db.changed[x.tree]; changed != nil {
 			cur := changed.Clone()
@@ -63,7 +63,7 @@ func (tx *Txn) First(table, index string, args ...any) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	if s.isExactMatch(args) {
+	if s.isUniqueKeyLookup(args) {
 		var row any
 		if tx.writes && tx.db.changed[s.tree] != nil {
 			row, _ = tx.db.changed[s.tree].Get(key)
@@ -72,11 +72,13 @@ func (tx *Txn) First(table, index string, args ...any) (any, error) {
 		}
 		return row, nil
 	}
-	return firstRow(tx.readTree(s.index).Prefix(key)), nil
+	return firstRow(tx.treeForReading(s.index).Prefix(key)), nil
 }
 
-// isExactMatch reports whether at most one row matches.
-func (s indexLookup) isExactMatch(args []any) bool { return s.Unique && !s.byPrefix && len(args) > 0 }
+// isUniqueKeyLookup reports whether at most one row matches.
+func (s indexLookup) isUniqueKeyLookup(args []any) bool {
+	return s.Unique && !s.byPrefix && len(args) > 0
+}
 
 func firstRow(it part.Iterator[any]) any {
 	for _, row := range it.All {
@@ -91,14 +93,14 @@ func (tx *Txn) FirstWatch(table, index string, args ...any) (<-chan struct{}, an
 	if err != nil {
 		return nil, nil, err
 	}
-	if s.isExactMatch(args) {
-		row, watch, found := tx.readTree(s.index).GetWatch(key)
+	if s.isUniqueKeyLookup(args) {
+		row, watch, found := tx.treeForReading(s.index).GetWatch(key)
 		if !found {
-			watch = tx.db.watchAbsent(s.index, key)
+			watch = tx.db.watchKeyInsertion(s.index, key)
 		}
 		return watch, row, nil
 	}
-	root := tx.readTree(s.index)
+	root := tx.treeForReading(s.index)
 	return watchPrefix(root, key), firstRow(root.Prefix(key)), nil
 }
 
@@ -108,7 +110,7 @@ func (tx *Txn) Get(table, index string, args ...any) (Iterator, error) {
 	if err != nil {
 		return nil, err
 	}
-	root := tx.readTree(s.index)
+	root := tx.treeForReading(s.index)
 	return &rowIterator{it: root.Prefix(key), tree: root, prefix: key}, nil
 }
 
@@ -118,7 +120,7 @@ func (tx *Txn) LowerBound(table, index string, args ...any) (Iterator, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &rowIterator{it: tx.readTree(s.index).LowerBound(key)}, nil
+	return &rowIterator{it: tx.treeForReading(s.index).LowerBound(key)}, nil
 }
 
 // LongestPrefix returns the row whose key in a unique index is the longest one with which the given key begins, and nil if there is
@@ -128,7 +130,7 @@ func (tx *Txn) LongestPrefix(table, index string, args ...any) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	root := tx.readTree(s.index)
+	root := tx.treeForReading(s.index)
 	for n := len(key); n >= 0; n-- {
 		if row, ok := root.Get(key[:n]); ok {
 			return row, nil

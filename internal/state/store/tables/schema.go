@@ -88,7 +88,7 @@ func (s indexLookup) keyFromArgs(args []any) ([]byte, error) {
 	return indexer.PrefixFromArgs(args...)
 }
 
-// newTable checks the declaration of a table whose first index has the tree at position first.
+// newTable checks the declaration of a table whose first index has the tree at position firstTree.
 func newTable(t *Table, firstTree int) (*table, error) {
 	c := &table{name: t.Name, lookups: map[string]indexLookup{}}
 	for name, x := range t.Indexes {

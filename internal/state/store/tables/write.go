@@ -21,8 +21,8 @@ type Change struct {
 	id            string
 }
 
-// writeTree returns an index's tree for modification.
-func (tx *Txn) writeTree(x *index) *part.Txn[any] {
+// treeForWriting returns an index's tree for modification.
+func (tx *Txn) treeForWriting(x *index) *part.Txn[any] {
 	if tx.db.changed[x.tree] == nil {
 		tx.db.changed[x.tree] = tx.trees[x.tree].Txn()
 		tx.touched = append(tx.touched, x.tree)
@@ -84,11 +84,11 @@ func (tx *Txn) Insert(table string, row any) error {
 
 // insertIntoIndex adds a row to an index, and returns the one that it replaces, or nil. Readers who wait for a prefix with one row watch only
 // this row (see watchPrefix). If a new key has the same prefix, insert also writes the other row again, so that they wake.
-func (tx *Txn) insertIntoIndex(x *index, key []byte, row any) (before any) {
-	to := tx.writeTree(x)
-	before, replaced := to.Insert(key, row)
+func (tx *Txn) insertIntoIndex(x *index, key []byte, row any) (replacedRow any) {
+	to := tx.treeForWriting(x)
+	replacedRow, replaced := to.Insert(key, row)
 	if replaced {
-		return before
+		return replacedRow
 	}
 	if x.Unique {
 		tx.inserted = append(tx.inserted, bucketOf(x, key))
@@ -107,14 +107,14 @@ func (tx *Txn) insertIntoIndex(x *index, key []byte, row any) (before any) {
 }
 
 // removeFromIndex removes a row from an index, except for the keys that are kept.
-func (tx *Txn) removeFromIndex(x *index, row any, id []byte, kept [][]byte) error {
+func (tx *Txn) removeFromIndex(x *index, row any, id []byte, keepKeys [][]byte) error {
 	keys, err := x.rowKeys(row, id)
 	if err != nil {
 		return err
 	}
 	for _, key := range keys {
-		if !slices.ContainsFunc(kept, func(k []byte) bool { return bytes.Equal(k, key) }) {
-			tx.writeTree(x).Delete(key)
+		if !slices.ContainsFunc(keepKeys, func(k []byte) bool { return bytes.Equal(k, key) }) {
+			tx.treeForWriting(x).Delete(key)
 		}
 	}
 	return nil
@@ -130,7 +130,7 @@ func (tx *Txn) Delete(table string, row any) error {
 	if err != nil {
 		return err
 	}
-	before, ok := tx.writeTree(t.id).Delete(id)
+	before, ok := tx.treeForWriting(t.id).Delete(id)
 	if !ok {
 		return failure.Newf(failure.NotFound, "the table has no row with the id %q", id)
 	}
