@@ -83,8 +83,8 @@ func (r *Runner) newProbe(d *Definition) probe {
 // transportBytes is the buffer size of a connection for one request.
 const transportBytes = 1 << 10
 
-// newRestrictedTransport returns a transport that does not reuse connections, because a check must also test
-// whether a new one can be opened.
+// newTransport returns a transport that does not reuse connections, because a check must also test whether a new one
+// can be opened.
 func newTransport(conf *tls.Config) *http.Transport {
 	return &http.Transport{
 		Proxy: http.ProxyFromEnvironment, DisableKeepAlives: true, TLSClientConfig: conf,
