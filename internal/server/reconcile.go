@@ -72,7 +72,7 @@ type reconciler struct {
 	apply          func(ctx context.Context, typ uint8, body codec.Message) (any, error)
 	// raftPeers returns the servers in the Raft configuration.
 	raftPeers func() ([]consensus.Server, error)
-	// addOrUpdateRaftPeer and removeRaftPeer change the Raft configuration, if it differs.
+	// addPeer and removePeer change the Raft configuration, if it differs.
 	addPeer    func(ctx context.Context, s gossip.Server) error
 	removePeer func(ctx context.Context, s gossip.Server) error
 	// removeReplacedPeer removes the server with the given node ID or address from Raft after another member has
