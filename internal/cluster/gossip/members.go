@@ -28,7 +28,7 @@ type membership struct {
 	changes watchable.Value[uint64]
 }
 
-// requireRunningSerf returns the session, or an Unavailable error before the pool runs.
+// requireRunningSerf returns the running Serf, or an Unavailable error before the pool runs.
 func (m *membership) requireRunningSerf() (*runningSerf, error) {
 	if s := m.session.Load(); s != nil {
 		return s, nil

@@ -83,7 +83,7 @@ const (
 	maxExposedConnsPerIP = 256
 )
 
-// serve implements server.
+// serve implements connHandler.
 func (e *exposedServer) serve(ctx context.Context, l net.Listener) error {
 	var http1, both http.Protocols
 	http1.SetHTTP1(true)

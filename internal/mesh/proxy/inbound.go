@@ -133,7 +133,7 @@ func (in *inbound) authorizeLocked(client serviceIdentity) error {
 	return errDenied
 }
 
-// serve implements server.
+// serve implements connHandler.
 func (in *inbound) serve(ctx context.Context, l net.Listener) error {
 	return in.p.acceptSessions(ctx, l, in.handleConn)
 }

@@ -10,8 +10,8 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/logging"
 )
 
-// buildIngressHandlers returns an ingress gateway's servers, each of which forwards external clients to one service. It
-// logs once why any other port stays closed.
+// buildIngressHandlers returns an ingress gateway's handlers, each of which forwards external clients to one service.
+// It logs once why any other port stays closed.
 func (p *Proxy) buildIngressHandlers(cfg settings, s *proxycfg.Snapshot) map[address]connHandler {
 	wanted, closed := map[address]connHandler{}, map[int]string{}
 	for _, l := range s.Gateway.Listeners {

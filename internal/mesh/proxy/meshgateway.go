@@ -52,7 +52,7 @@ func (g *meshGateway) String() string {
 	return g.name
 }
 
-// serve implements server.
+// serve implements connHandler.
 func (g *meshGateway) serve(ctx context.Context, l net.Listener) error {
 	return g.p.acceptLoop(ctx, l, func(c net.Conn) {
 		s := g.p.addSession(c)

@@ -78,7 +78,7 @@ func (o *outbound) endpointsFetched() bool {
 	return len(o.upstream.Endpoints) > 0
 }
 
-// serve implements server.
+// serve implements connHandler.
 func (o *outbound) serve(ctx context.Context, l net.Listener) error {
 	return o.p.acceptLoop(ctx, l, func(c net.Conn) {
 		s := o.p.addSession(c)

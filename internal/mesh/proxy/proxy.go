@@ -188,7 +188,7 @@ func (p *Proxy) applySnapshot(ctx context.Context, s *proxycfg.Snapshot) {
 	}
 }
 
-// mapListenAddressesTo maps each listen address of a mesh or terminating gateway to the same server.
+// mapListenAddressesTo maps each listen address of a mesh or terminating gateway to the same handler.
 func (p *Proxy) mapListenAddressesTo(r *proxycfg.Registration, handler connHandler) map[address]connHandler {
 	all, invalid := r.ListenAddresses()
 	if len(invalid) > 0 {
@@ -201,7 +201,7 @@ func (p *Proxy) mapListenAddressesTo(r *proxycfg.Registration, handler connHandl
 	return wanted
 }
 
-// buildSidecarHandlers returns a sidecar's servers by listen address.
+// buildSidecarHandlers returns a sidecar's handlers by listen address.
 func (p *Proxy) buildSidecarHandlers(cfg settings, s *proxycfg.Snapshot) map[address]connHandler {
 	wanted, names := map[address]connHandler{}, map[address]string{}
 	free := func(a address, name string) bool {

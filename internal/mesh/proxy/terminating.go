@@ -91,7 +91,7 @@ func sidecarSnapshotFor(s *proxycfg.Snapshot, service string, svc *proxycfg.Gate
 	return &as
 }
 
-// serve implements server.
+// serve implements connHandler.
 func (g *terminatingGateway) serve(ctx context.Context, l net.Listener) error {
 	return g.p.acceptSessions(ctx, l, g.handleConn)
 }

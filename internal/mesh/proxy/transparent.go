@@ -69,7 +69,7 @@ func (t *transparentServer) applySnapshot(s *proxycfg.Snapshot, handshakeTimeout
 // String returns the name of the port for log lines.
 func (*transparentServer) String() string { return "all destinations" }
 
-// serve implements server.
+// serve implements connHandler.
 func (t *transparentServer) serve(ctx context.Context, l net.Listener) error {
 	return t.p.acceptLoop(ctx, l, func(c net.Conn) {
 		s := t.p.addSession(c)

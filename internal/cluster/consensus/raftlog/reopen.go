@@ -38,7 +38,7 @@ func (l *walHandle) brokenReason() error {
 	return l.files.full
 }
 
-// walHandle opens the log. On a full disk the log may be read-only.
+// openAndRepairWAL opens the log, repairing a sealed newest segment. On a full disk the log may be read-only.
 func (d *Disk) openAndRepairWAL() (*walHandle, error) {
 	log, err := d.openWAL(false)
 	if !errors.Is(err, errSealed) {

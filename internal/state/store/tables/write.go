@@ -82,8 +82,9 @@ func (tx *Txn) Insert(table string, row any) error {
 	return nil
 }
 
-// insertIntoIndex adds a row to an index, and returns the one that it replaces, or nil. Readers who wait for a prefix with one row watch only
-// this row (see watchPrefix). If a new key has the same prefix, insert also writes the other row again, so that they wake.
+// insertIntoIndex adds a row to an index, and returns the one that it replaces, or nil. Readers who wait for a prefix
+// with one row watch only this row (see watchPrefix). If a new key has the same prefix, the other row is written again,
+// so that they wake.
 func (tx *Txn) insertIntoIndex(x *index, key []byte, row any) (replacedRow any) {
 	to := tx.treeForWriting(x)
 	replacedRow, replaced := to.Insert(key, row)
