@@ -70,7 +70,8 @@ func rawRequest(method, target, header, body string) []byte {
 	return fmt.Appendf(nil, "%s %s HTTP/1.1\r\nHost: x\r\nConnection: close\r\nContent-Length: %d\r\n%s\r\n%s", method, target, len(body), header, body)
 }
 
-// sendRawRequest sends a request and returns the status, or 0. It allocates little, because it shares the heap with the agents.
+// sendRawRequest sends a request and returns the status, or 0. It allocates little, because it shares the heap with the
+// agents.
 func sendRawRequest(addr string, request []byte) int {
 	c, err := net.Dial("tcp", addr)
 	if err != nil {
@@ -156,8 +157,8 @@ func hostileRequests(route httpapi.Route) map[string][]byte {
 	return all
 }
 
-// TestAnonymousRequestsAllocateLittle sends hostile requests without a token to every route of a server and a client agent.
-// It must not run in parallel with other tests.
+// TestAnonymousRequestsAllocateLittle sends hostile requests without a token to every route of a server and a client
+// agent. It must not run in parallel with other tests.
 func TestAnonymousRequestsAllocateLittle(t *testing.T) {
 	ips := new(agentproc.Allocator).Loopback(2)
 	server := startDefaultDenyAgent(t, "server", ips[0], `"server": true, "bootstrap_expect": 1`)

@@ -13,9 +13,9 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/backoff"
 )
 
-// apiWithAgentToken returns an in-process transport from this agent's components to its own HTTP API. Requests are handled
-// locally or by a server, like those of clients, and wait for a leader if there is none. Those without a token use the
-// agent token.
+// apiWithAgentToken returns an in-process transport from this agent's components to its own HTTP API. Requests are
+// handled locally or by a server, like those of clients, and wait for a leader if there is none. Those without a token
+// use the agent token.
 func (a *Agent) apiWithAgentToken() client.Transport {
 	return inprocess.Transport(func(ctx context.Context, r *httpapi.WireRequest) *httpapi.WireResponse {
 		if r.Token == "" {
@@ -25,8 +25,8 @@ func (a *Agent) apiWithAgentToken() client.Transport {
 	})
 }
 
-// apiWithCallerToken is like apiWithAgentToken, but for requests on behalf of clients: those without a token get the permissions of the
-// anonymous token, not the agent's.
+// apiWithCallerToken is like apiWithAgentToken, but for requests on behalf of clients: those without a token get the
+// permissions of the anonymous token, not the agent's.
 func (a *Agent) apiWithCallerToken() client.Transport {
 	return inprocess.Transport(a.ref.serveOwnRequest)
 }

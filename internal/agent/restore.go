@@ -7,9 +7,9 @@ import (
 	"github.com/ctl-sh/ctl/internal/cluster/gossip"
 )
 
-// resyncAfterRestores resynchronizes this agent after each snapshot restore that a server reports, until ctx is canceled.
-// Gossip spreads the report and the roster confirms it over RPC, so it can be neither forged nor missed. A client agent
-// does the same when it moves to a rebuilt cluster.
+// resyncAfterRestores resynchronizes this agent after each snapshot restore that a server reports, until ctx is
+// canceled. Gossip spreads the report and the roster confirms it over RPC, so it can be neither forged nor missed. A
+// client agent does the same when it moves to a rebuilt cluster.
 //
 // Blocking queries need no help: the restore wakes them. Those that wait to retry after an error, such as a token that
 // the cluster did not know before the restore, are woken by nextRestoreSignal.

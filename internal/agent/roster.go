@@ -56,8 +56,8 @@ func requestACLPhase(ctx context.Context, pool *rpc.Pool, addr string) (roster.L
 	return roster.LegacyProof{ACLPhase: body.Phase}, nil
 }
 
-// lookupNodeNameHolder is [gossip.Pool.LookupNameHolder], except that a server that responds keeps its name whatever gossip
-// reports.
+// lookupNodeNameHolder is [gossip.Pool.LookupNameHolder], except that a server that responds keeps its name whatever
+// gossip reports.
 func (a *Agent) lookupNodeNameHolder(name string) (id, address string, alive bool) {
 	for _, s := range a.roster.RespondingServers() {
 		if host, _, err := net.SplitHostPort(s.Addr); err == nil && strings.EqualFold(s.Name, name) {

@@ -105,8 +105,8 @@ func (a *Agent) initServices(rt *config.Runtime) error {
 	return s.state.Reload(d.Services, d.Checks)
 }
 
-// failAfterLeaveTransport sends anti-entropy requests until the agent leaves. The leader deregisters a node that has left;
-// the node must not register itself again while it still serves requests.
+// failAfterLeaveTransport sends anti-entropy requests until the agent leaves. The leader deregisters a node that has
+// left; the node must not register itself again while it still serves requests.
 type failAfterLeaveTransport struct {
 	client.Transport
 	left *atomic.Bool
@@ -212,8 +212,8 @@ func (s *localServices) components() []lifecycle.Component {
 	return components
 }
 
-// syncWhenServerAppears triggers a full sync with the catalog when a server appears, because it may be the first one that is
-// reachable.
+// syncWhenServerAppears triggers a full sync with the catalog when a server appears, because it may be the first one
+// that is reachable.
 func (s *localServices) syncWhenServerAppears(ctx context.Context, ready func()) error {
 	ready()
 	for known := 0; ; {

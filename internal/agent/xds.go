@@ -46,8 +46,8 @@ func (a *Agent) initProxyPorts(rt *config.Runtime) error {
 	return nil
 }
 
-// setXDSUpdateRate applies xds.update_max_per_second. The burst is one second's worth of configurations, so that a change
-// that affects many proxies reaches all of them without delay.
+// setXDSUpdateRate applies xds.update_max_per_second. The burst is one second's worth of configurations, so that a
+// change that affects many proxies reaches all of them without delay.
 func (p *proxyPorts) setXDSUpdateRate(rt *config.Runtime) {
 	perSecond := rt.XDS.UpdateMaxPerSecond
 	p.updates.SetLimit(rate.Limit(perSecond))

@@ -131,8 +131,8 @@ func ExitCode(err error) int {
 // comparisonKey marks commands whose exit code 1 means a difference.
 const comparisonKey = "ctl.exit.comparison"
 
-// UseDiffExitCodes makes cmd exit 2 after errors that would otherwise exit 1, such as invalid flags, so that 1 always means
-// a difference, as with diff(1). For a difference, cmd returns ErrReported.
+// UseDiffExitCodes makes cmd exit 2 after errors that would otherwise exit 1, such as invalid flags, so that 1 always
+// means a difference, as with diff(1). For a difference, cmd returns ErrReported.
 func UseDiffExitCodes(cmd *cobra.Command) {
 	UseDetailedExitCodes(cmd)
 	cmd.Annotations[comparisonKey] = "true"

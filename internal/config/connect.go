@@ -31,8 +31,8 @@ func validPrivateKeyBits(keyType string) []int {
 // clusterIDPattern matches valid trust domain IDs. Source: SPIFFE-ID, section 2.1.
 var clusterIDPattern = lazyregexp.New(`^[a-z0-9._-]{1,248}$`)
 
-// validateAndFixCAConfig validates the CA settings. The same rules apply to changes through the API; package ca defines them.
-// An invalid value is replaced, with a warning, because Consul's agent also starts with it.
+// validateAndFixCAConfig validates the CA settings. The same rules apply to changes through the API; package ca defines
+// them. An invalid value is replaced, with a warning, because Consul's agent also starts with it.
 func (v validator) validateAndFixCAConfig() {
 	c, s := v.c.Connect, &v.c.Connect.CAConfig
 	const keyPrefix = "connect.ca_config."
@@ -74,8 +74,8 @@ func (v validator) validateAndFixCAConfig() {
 	}
 }
 
-// warnUnusableRootCert warns about a root certificate that the CA cannot use. The servers reject it only when they create
-// the first root, which may be long after this agent starts.
+// warnUnusableRootCert warns about a root certificate that the CA cannot use. The servers reject it only when they
+// create the first root, which may be long after this agent starts.
 func (v validator) warnUnusableRootCert(s *CAConfig) {
 	const consequence = "; a new cluster has no certificate authority until this is corrected"
 	if _, err := certgen.ParseKey([]byte(s.PrivateKey)); err != nil {

@@ -350,7 +350,8 @@ func (r *resolver) recordBoundEndpoint(name, key string, port int, bind, adverti
 	return Endpoint{netip.AddrPortFrom(bind, p), netip.AddrPortFrom(advertise, p)}
 }
 
-// HasCertificate reports whether clients can connect to this agent with TLS. It may still have to request its certificate.
+// HasCertificate reports whether clients can connect to this agent with TLS. It may still have to request its
+// certificate.
 func (r *Runtime) HasCertificate() bool {
 	return r.Config.TLS.HTTPS.CertFile != "" || r.Config.AutoEncrypt.TLS
 }

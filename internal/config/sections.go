@@ -359,8 +359,8 @@ type Entries struct {
 type Connect struct {
 	// Run a CA in the cluster that issues certificates for services. Must be the same on all servers.
 	Enabled bool `key:"enabled" default:"true" debug:"ConnectEnabled"`
-	// Run the built-in proxy in the agent for each sidecar and gateway that is registered there. Leave it false if Envoy or
-	// `ctl connect proxy` runs them: both would use the same ports.
+	// Run the built-in proxy in the agent for each sidecar and gateway that is registered there. Leave it false if
+	// Envoy or `ctl connect proxy` runs them: both would use the same ports.
 	RunProxies bool `key:"run_proxies" default:"false"`
 	// CA provider: consul, the built-in one. vault and aws-pca are not supported.
 	CAProvider string `key:"ca_provider" default:"consul" debug:"ConnectCAProvider"`

@@ -199,7 +199,8 @@ type bodyQuota struct {
 	reservedBytes int64
 }
 
-// reserveRequestBodyBytes accounts for n more bytes of the request's body, or returns the error that rejects the request.
+// reserveRequestBodyBytes accounts for n more bytes of the request's body, or returns the error that rejects the
+// request.
 func (m *Mux) reserveRequestBodyBytes(ctx context.Context, x *exchange, n int64) error {
 	q := &x.quota
 	if q.reservedBytes == 0 {

@@ -31,8 +31,9 @@ const (
 	maxDatacenterBytes = 256
 )
 
-// readBodyAndApplyLimits reads a client's body within its limits, and counts a blocking query against this agent's limit. It
-// returns the context for the remaining stages, or a rejection. The caller must call releaseLimits either way.
+// readBodyAndApplyLimits reads a client's body within its limits, and counts a blocking query against this agent's
+// limit. It returns the context for the remaining stages, or a rejection. The caller must call releaseLimits either
+// way.
 //
 // The limits of the agent that runs the handler are applied there; see admitAndRunHandler.
 func (m *Mux) readBodyAndApplyLimits(ctx context.Context, x *exchange) (context.Context, *encodedResponse) {
@@ -71,8 +72,8 @@ func (m *Mux) releaseLimits(x *exchange) {
 	x.cancelBlocking, x.quota = nil, bodyQuota{}
 }
 
-// measureAndCheckJSONDepth counts the JSON elements in the request body. It returns an error if the body is nested too deeply for
-// any decoder, including those of Route.DatacenterOf and Route.WhereOf.
+// measureAndCheckJSONDepth counts the JSON elements in the request body. It returns an error if the body is nested too
+// deeply for any decoder, including those of Route.DatacenterOf and Route.WhereOf.
 func (x *exchange) measureAndCheckJSONDepth() error {
 	if x.route.RawBody {
 		return nil
@@ -115,8 +116,8 @@ func hasCheapFilter(req *Request) bool {
 	return len(filter) <= smallFilterBytes && !strings.ContainsAny(filter, `({\`)
 }
 
-// measureJSON returns the nesting depth of a JSON text, and its number of objects, lists and list elements. It allocates
-// nothing, and does not validate: the result is an upper bound for what a decoder builds before it fails.
+// measureJSON returns the nesting depth of a JSON text, and its number of objects, lists and list elements. It
+// allocates nothing, and does not validate: the result is an upper bound for what a decoder builds before it fails.
 func measureJSON(text []byte) (depth, elements int) {
 	var lists uint64 // one bit per open level, innermost lowest
 	level := 0

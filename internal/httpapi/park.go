@@ -186,8 +186,8 @@ type sharedResponse struct {
 	close bool
 }
 
-// runOnceForIdenticalRequests returns the response to all requests that are identical to q and waited for the same change. It
-// returns nil if each must run separately, because the request is still waiting or its response is large.
+// runOnceForIdenticalRequests returns the response to all requests that are identical to q and waited for the same
+// change. It returns nil if each must run separately, because the request is still waiting or its response is large.
 func (q parkedRequest) runOnceForIdenticalRequests(prev *checkpoint, change *parking.Change) *sharedResponse {
 	m := q.mux
 	if change == nil || m.cfg.Audit != nil && m.cfg.Audit.Reads {

@@ -13,8 +13,8 @@ import (
 // permissionsCheckInterval is how often the permissions of streaming clients are rechecked.
 const permissionsCheckInterval = 2 * time.Second
 
-// recordPermissionsVersion records the token's permissions in x; a resumed request keeps those of its first run. It returns false
-// if they are unknown, in which case the handler rejects the token.
+// recordPermissionsVersion records the token's permissions in x; a resumed request keeps those of its first run. It
+// returns false if they are unknown, in which case the handler rejects the token.
 func (m *Mux) recordPermissionsVersion(ctx context.Context, x *exchange) bool {
 	if m.cfg.PermissionsVersion == nil {
 		return false
@@ -26,7 +26,8 @@ func (m *Mux) recordPermissionsVersion(ctx context.Context, x *exchange) bool {
 	return err == nil
 }
 
-// permissionsChanged reports whether the token was deleted, or has other permissions than recordPermissionsVersion recorded.
+// permissionsChanged reports whether the token was deleted, or has other permissions than recordPermissionsVersion
+// recorded.
 func (m *Mux) permissionsChanged(ctx context.Context, x *exchange) bool {
 	current, err := m.cfg.PermissionsVersion(ctx, x.req.Options.Token, false)
 	return err != nil || current != x.permissions

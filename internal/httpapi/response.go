@@ -52,8 +52,8 @@ type Response struct {
 	Indented bool
 }
 
-// Metadata is part of the body of some responses, with the names of the public API. Its members without a comment are always
-// empty there.
+// Metadata is part of the body of some responses, with the names of the public API. Its members without a comment are
+// always empty there.
 type Metadata struct {
 	// Index is 1 for responses that clients cannot wait for.
 	Index uint64

@@ -27,8 +27,8 @@ type WireRequest struct {
 	Pretty bool `msg:"i,omitempty"`
 	// FromAgent marks requests that an agent makes on its own behalf. Client rate limits do not apply to them.
 	FromAgent bool `msg:"w,omitempty"`
-	// MaxResponseBytes is the largest response body, in bytes, that the requesting agent has memory for; 0 is unlimited. If the
-	// body is larger, the response carries its size instead.
+	// MaxResponseBytes is the largest response body, in bytes, that the requesting agent has memory for; 0 is
+	// unlimited. If the body is larger, the response carries its size instead.
 	MaxResponseBytes int64 `msg:"o,omitempty"`
 	// Audit requests WireResponse.Object.
 	Audit bool `msg:"au,omitempty"`

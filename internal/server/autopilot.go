@@ -284,9 +284,9 @@ func (s *autopilotDelegate) RemoveFailedServer(server *raftautopilot.Server) {
 	})
 }
 
-// addOrUpdateRaftPeer adds a server to Raft, initially as a non-voter, or updates its address. If another server had the address,
-// autopilot removes that one first, because addresses in Raft are unique. This cannot cost the quorum: a dead voter
-// counts toward the required majority, but never votes.
+// addOrUpdateRaftPeer adds a server to Raft, initially as a non-voter, or updates its address. If another server had
+// the address, autopilot removes that one first, because addresses in Raft are unique. This cannot cost the quorum: a
+// dead voter counts toward the required majority, but never votes.
 func (s *autopilotDelegate) addOrUpdateRaftPeer(ctx context.Context, server gossip.Server) error {
 	p := s.toAutopilotServer(server)
 	if p == nil {

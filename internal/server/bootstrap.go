@@ -61,8 +61,8 @@ type bootstrapper struct {
 	sendRequest          func(ctx context.Context, addr string, req *bootstrapRequest) (*bootstrapResponse, error)
 }
 
-// appendUnconfirmedServers adds the servers that only gossip reports, without their IDs and bootstrap_expect. They never become
-// candidates, but they may be real and belong to a cluster, so they can delay a new one.
+// appendUnconfirmedServers adds the servers that only gossip reports, without their IDs and bootstrap_expect. They
+// never become candidates, but they may be real and belong to a cluster, so they can delay a new one.
 func appendUnconfirmedServers(known, unconfirmed []gossip.Server) []gossip.Server {
 	for _, s := range unconfirmed {
 		s.RaftID, s.Expect, s.Bootstrap = "", 0, false
@@ -105,8 +105,8 @@ func (b *bootstrapper) run(ctx context.Context) error {
 	}
 }
 
-// selectFoundingServers returns the servers that can create the cluster together, lowest ID first, or the reason why they
-// cannot yet.
+// selectFoundingServers returns the servers that can create the cluster together, lowest ID first, or the reason why
+// they cannot yet.
 func (b *bootstrapper) selectFoundingServers(servers []gossip.Server) (founders []gossip.Server, waitReason string) {
 	if id := b.identity.Get(); id.Cluster != "" && !id.Founding {
 		return nil, fmt.Sprintf("this server joined cluster %s, whose leader sends it the log", identity.ShortClusterID(id.Cluster))
@@ -141,8 +141,8 @@ func (b *bootstrapper) selectFoundingServers(servers []gossip.Server) (founders 
 // logged separately.
 const maxLoggedAddresses = 10
 
-// probeForExistingCluster returns why a cluster may exist already, or "". If ignoreUnreachable is true, addresses and servers
-// that do not respond are ignored.
+// probeForExistingCluster returns why a cluster may exist already, or "". If ignoreUnreachable is true, addresses and
+// servers that do not respond are ignored.
 func (b *bootstrapper) probeForExistingCluster(ctx context.Context, unreachable []string, servers []gossip.Server, ignoreUnreachable bool) (waitReason string) {
 	if len(unreachable) > 0 && !ignoreUnreachable {
 		names := strings.Join(unreachable, ", ")

@@ -103,8 +103,8 @@ func (s *Server) trackMaxVoterCount(ctx context.Context) error {
 	}
 }
 
-// resetWhenSuperseded restarts this server as a new one if its cluster was recovered from raft/peers.json without it. Its
-// log is kept in another directory, because it may have writes that the cluster has lost.
+// resetWhenSuperseded restarts this server as a new one if its cluster was recovered from raft/peers.json without it.
+// Its log is kept in another directory, because it may have writes that the cluster has lost.
 func (s *Server) resetWhenSuperseded(ctx context.Context, ready func()) error {
 	ready()
 	select {

@@ -49,8 +49,9 @@ const removalTimeout = 15 * time.Second
 // stabilization time plus a few of its rounds.
 const successorTimeout = time.Minute
 
-// awaitAnotherVoter returns once another server is a voter, or if no other server can become one. After successorTimeout
-// it fails with failure.Conflict: the remaining servers would have the data, but could not elect a leader.
+// awaitAnotherVoter returns once another server is a voter, or if no other server can become one. After
+// successorTimeout it fails with failure.Conflict: the remaining servers would have the data, but could not elect a
+// leader.
 func (d *leaver) awaitAnotherVoter(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, successorTimeout)
 	defer cancel()

@@ -89,8 +89,8 @@ func upgradeRequiredError(outdatedServers string) error {
 	return failure.Newf(failure.Unsupported, "not all servers of the cluster support this yet: upgrade %s", outdatedServers)
 }
 
-// runFormatUpgrades is the leader task that raises the cluster's log format to the newest one that all servers in the Raft
-// configuration support. This also assigns an ID to a cluster that older servers created.
+// runFormatUpgrades is the leader task that raises the cluster's log format to the newest one that all servers in the
+// Raft configuration support. This also assigns an ID to a cluster that older servers created.
 func (f *logFormatManager) runFormatUpgrades(ctx context.Context) error {
 	for logged := ""; ; {
 		tx, _ := f.db.Read()

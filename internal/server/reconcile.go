@@ -409,8 +409,8 @@ func hasNameAndAddress(n *catalog.Node, m *gossip.Member) bool {
 	return strings.EqualFold(n.Node, m.Name) && n.Address == m.Addr
 }
 
-// isRegisteredByOwnAgent reports whether the agent of m has registered the node itself, with its token. Its anti-entropy can be
-// faster than the leader, which adds the serfHealth check.
+// isRegisteredByOwnAgent reports whether the agent of m has registered the node itself, with its token. Its
+// anti-entropy can be faster than the leader, which adds the serfHealth check.
 func isRegisteredByOwnAgent(n *catalog.Node, m *gossip.Member) bool {
 	_, fromAgent := n.Meta[segmentKey]
 	return fromAgent && n.ID != "" && !hasOtherNodeID(n, m) && n.Address == m.Addr
@@ -432,9 +432,10 @@ func nameConflictError(node *catalog.Node, m *gossip.Member) error {
 		"if two machines have this name, set another node_name on one of them and restart it", node.Address, node.ID, m.Addr, m.Tags["id"])
 }
 
-// retireReplacedNode prepares the catalog for an alive member whose name belongs to an older node: one with another node ID,
-// at another address, or of a server that is now a client. This is needed because the catalog rejects a new ID while
-// the old node is healthy, and a node is still healthy if its agent lost its data directory and restarted quickly.
+// retireReplacedNode prepares the catalog for an alive member whose name belongs to an older node: one with another
+// node ID, at another address, or of a server that is now a client. This is needed because the catalog rejects a new ID
+// while the old node is healthy, and a node is still healthy if its agent lost its data directory and restarted
+// quickly.
 func (r *reconciler) retireReplacedNode(ctx context.Context, m gossip.Member, oldNode *catalog.Node, firstFailedAt time.Time) error {
 	if oldNode == nil {
 		return nil

@@ -419,7 +419,8 @@ func TestNodesStayUntilMembersReconnect(t *testing.T) {
 	})
 }
 
-// TestAbsentNodes starts the reconciler, as after a restart or a restore, with a healthy node that gossip does not know.
+// TestAbsentNodes starts the reconciler, as after a restart or a restore, with a healthy node that gossip does not
+// know.
 func TestAbsentNodes(t *testing.T) {
 	s2 := newMember("s2", gossip.StatusAlive, "consul")
 	never, always := func(int) bool { return false }, func(int) bool { return true }
@@ -609,7 +610,8 @@ func TestExistingMemberDoesNotMoveAnExternalNode(t *testing.T) {
 	}
 }
 
-// TestOverwrittenAgentNodeTracksGossip registers an agent's node through the catalog API, which removes its ID and metadata.
+// TestOverwrittenAgentNodeTracksGossip registers an agent's node through the catalog API, which removes its ID and
+// metadata.
 func TestOverwrittenAgentNodeTracksGossip(t *testing.T) {
 	w := newFixture(t)
 	w.mustReconcile(newMember("c2", gossip.StatusAlive, "node"))
@@ -631,7 +633,8 @@ func TestNodeRegisteredByItsAgentGetsSerfHealth(t *testing.T) {
 	}
 }
 
-// TestReconcileWaitsForTheRoster starts a leader that has not probed the other servers yet, while gossip reports that one left.
+// TestReconcileWaitsForTheRoster starts a leader that has not probed the other servers yet, while gossip reports that
+// one left.
 func TestReconcileWaitsForTheRoster(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newFixture(t)

@@ -302,7 +302,8 @@ func (s *Server) isResponsive(id raft.ServerID) bool {
 	return false
 }
 
-// respondsAndHasNotLeft reports whether the server with the given Raft ID responds and has not reported that it has left.
+// respondsAndHasNotLeft reports whether the server with the given Raft ID responds and has not reported that it has
+// left.
 func (s *Server) respondsAndHasNotLeft(id raft.ServerID) bool {
 	for _, server := range s.roster.RespondingServers() {
 		if server.RaftID == string(id) {
@@ -312,8 +313,8 @@ func (s *Server) respondsAndHasNotLeft(id raft.ServerID) bool {
 	return s.isResponsive(id) // the last probe may have failed a while ago
 }
 
-// raftAndPendingServers returns the servers in the Raft configuration, and the alive servers that will be added to it. The latter
-// are non-voters.
+// raftAndPendingServers returns the servers in the Raft configuration, and the alive servers that will be added to it.
+// The latter are non-voters.
 func (s *Server) raftAndPendingServers() ([]consensus.Server, error) {
 	servers, _, err := s.node.Configuration()
 	if err != nil {
@@ -633,8 +634,8 @@ func (s *Server) Stats() map[string]map[string]string {
 	}
 }
 
-// membersAndChangeChan returns the LAN members, with the servers as the roster has them, and a channel that is closed when
-// they change.
+// membersAndChangeChan returns the LAN members, with the servers as the roster has them, and a channel that is closed
+// when they change.
 func (s *Server) membersAndChangeChan() ([]gossip.Member, <-chan struct{}) {
 	_, changed := s.roster.Changes().Watch()
 	return s.roster.Members(), changed

@@ -33,9 +33,9 @@ type stateHash struct {
 	took  time.Duration
 }
 
-// divergenceChecker detects a server whose state has diverged from that of the others. All servers apply the same log, so
-// they must hold the same rows. The leader periodically writes a mark to the log; every server hashes its state at the
-// mark and requests the hashes of the others. A server that differs from a majority with equal hashes sets its log
+// divergenceChecker detects a server whose state has diverged from that of the others. All servers apply the same log,
+// so they must hold the same rows. The leader periodically writes a mark to the log; every server hashes its state at
+// the mark and requests the hashes of the others. A server that differs from a majority with equal hashes sets its log
 // aside, starts as a new server and receives all data again.
 type divergenceChecker struct {
 	id       string        // this server's Raft ID
@@ -104,8 +104,8 @@ func (c *divergenceChecker) handleHashRequest(ctx context.Context, req *hashRequ
 	}
 }
 
-// compareAndResetIfDiverged requests the other servers' hashes at the mark of this server's newest hash. It ignores servers of
-// other versions, because they may encode the same rows differently.
+// compareAndResetIfDiverged requests the other servers' hashes at the mark of this server's newest hash. It ignores
+// servers of other versions, because they may encode the same rows differently.
 func (c *divergenceChecker) compareAndResetIfDiverged(ctx context.Context) {
 	local := c.hash.Get()
 	peers, _, err := c.node.Configuration()

@@ -25,7 +25,8 @@ import (
 // otherClusterRetryInterval is the time between two attempts to reach the servers of another cluster.
 const otherClusterRetryInterval = 5 * time.Second
 
-// switchToDiscoveredClusters waits until gossip finds another cluster and switches to it if possible, until ctx is canceled.
+// switchToDiscoveredClusters waits until gossip finds another cluster and switches to it if possible, until ctx is
+// canceled.
 func (s *Server) switchToDiscoveredClusters(ctx context.Context, ready func()) error {
 	ready()
 	for logged := ""; ctx.Err() == nil; {
@@ -84,8 +85,8 @@ func (s *Server) abandonForOtherCluster(ctx context.Context, foreignServers []go
 	return true, err
 }
 
-// fetchForeignBootstrapStatus requests the state of a server that gossip reports in another cluster. The connection names that
-// cluster, so a server rejects it if the report is false.
+// fetchForeignBootstrapStatus requests the state of a server that gossip reports in another cluster. The connection
+// names that cluster, so a server rejects it if the report is false.
 func (s *Server) fetchForeignBootstrapStatus(ctx context.Context, other gossip.Server) (*bootstrapResponse, error) {
 	pool := s.cfg.Pool.WithIdentity(identity.Peer{Server: s.id, Cluster: other.ClusterID, Strict: true})
 	defer func() { _ = pool.Close() }() // there are no pending calls

@@ -7,8 +7,8 @@ import (
 	"github.com/ctl-sh/ctl/internal/tui/ui"
 )
 
-// openHelpDialog returns an effect that lists the shortcuts: the page's first, then all others. Enter executes the selected
-// action.
+// openHelpDialog returns an effect that lists the shortcuts: the page's first, then all others. Enter executes the
+// selected action.
 func openHelpDialog(env *page.Env, p page.Page) page.Effect {
 	foot := "type to search, enter does it, esc closes"
 	if env.ReadOnlyReason != "" {

@@ -195,8 +195,8 @@ func (m *Model) openScreen(p page.Page) tea.Cmd {
 	return nil
 }
 
-// clearFilterOrGoBack does the first of these that applies: clear the filter, dismiss the summary of missed changes, or return
-// to the parent page.
+// clearFilterOrGoBack does the first of these that applies: clear the filter, dismiss the summary of missed changes, or
+// return to the parent page.
 func (m *Model) clearFilterOrGoBack() {
 	g := m.history.currentGrid()
 	switch {

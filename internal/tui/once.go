@@ -112,7 +112,8 @@ func newLoadedModel(ctx context.Context, c Config) (*Model, error) {
 	}
 }
 
-// runInitialProbeOrSearch executes a page's initial DNS query or search. It ignores other effects, which need an operator.
+// runInitialProbeOrSearch executes a page's initial DNS query or search. It ignores other effects, which need an
+// operator.
 func runInitialProbeOrSearch(ctx context.Context, feed source.Feed, e page.Effect) error {
 	if e.Probe == nil && e.SearchText == "" {
 		return nil

@@ -8,8 +8,8 @@ import (
 	"github.com/ctl-sh/ctl/internal/tui/ui"
 )
 
-// promptForToken returns an effect that prompts for a token's secret and reconnects to the same datacenter with it. reason
-// explains the prompt, or is "".
+// promptForToken returns an effect that prompts for a token's secret and reconnects to the same datacenter with it.
+// reason explains the prompt, or is "".
 func promptForToken(env *page.Env, datacenter, reason string) page.Effect {
 	prompt := &ui.InputDialog{Question: "Token for " + env.Cluster, Hint: strings.TrimSpace(reason + " The token is used until the dashboard ends, and is not stored."),
 		Validate: func(text string) string {

@@ -111,8 +111,8 @@ func (a *API) requireAgentAccess(ctx context.Context, r *httpapi.Request, access
 	return authz.Require(ctx, a.Authz, r.Options.Token, authz.Agent, a.NodeName, access)
 }
 
-// defaultKindToInvalid gives err the kind Invalid, which means that the agent's state rules out the request, unless it already
-// has a kind.
+// defaultKindToInvalid gives err the kind Invalid, which means that the agent's state rules out the request, unless it
+// already has a kind.
 func defaultKindToInvalid(err error) error {
 	if err != nil && failure.KindOf(err) == failure.Internal {
 		return failure.Wrap(failure.Invalid, err)

@@ -134,8 +134,8 @@ func (s *Syncer) Recheck() {
 	}
 }
 
-// Resync is like Recheck, after an event that all agents see, such as a restore. The agents of a large cluster spread their
-// syncs over some seconds. It does not block.
+// Resync is like Recheck, after an event that all agents see, such as a restore. The agents of a large cluster spread
+// their syncs over some seconds. It does not block.
 func (s *Syncer) Resync() {
 	time.AfterFunc(rand.N(1+serverDelay*time.Duration(ScaleFactor(s.cfg.Nodes())-1)), s.Recheck)
 }
@@ -167,8 +167,8 @@ func (s *Syncer) Push(ctx context.Context) error {
 	return err
 }
 
-// clusterHasLeader reports whether there is a leader. A sync that failed just before an election, as when a cluster starts,
-// can then be retried immediately.
+// clusterHasLeader reports whether there is a leader. A sync that failed just before an election, as when a cluster
+// starts, can then be retried immediately.
 func (s *Syncer) clusterHasLeader(ctx context.Context) bool {
 	ctx, cancel := context.WithTimeout(ctx, leaderTimeout)
 	defer cancel()
@@ -326,7 +326,8 @@ func (s *Syncer) syncLocked(ctx context.Context, mode syncMode) (err error) {
 	return nil
 }
 
-// reportErrorIfRepeated publishes the reason of a failure when it repeats: a single one is normal while a cluster starts.
+// reportErrorIfRepeated publishes the reason of a failure when it repeats: a single one is normal while a cluster
+// starts.
 func (s *Syncer) reportErrorIfRepeated(reason string) {
 	if s.stuck {
 		s.state.SetSyncError(reason)

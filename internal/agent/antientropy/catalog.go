@@ -47,8 +47,8 @@ func (s *Syncer) computeFingerprint(a nodeResponses) syncFingerprint {
 	return syncFingerprint{maphash.Bytes(seed, a.services), maphash.Bytes(seed, a.checks), s.state.Changed().Get()}
 }
 
-// decodeNodeAndFetchRemovals decodes the responses. If a registration that the catalog had is missing, it also fetches the
-// removals with a consistent read, so that this agent does not restore a removed registration.
+// decodeNodeAndFetchRemovals decodes the responses. If a registration that the catalog had is missing, it also fetches
+// the removals with a consistent read, so that this agent does not restore a removed registration.
 func (s *Syncer) decodeNodeAndFetchRemovals(ctx context.Context, a nodeResponses) (*local.Remote, error) {
 	remote := &local.Remote{}
 	var node *struct {
@@ -78,9 +78,9 @@ func (s *Syncer) decodeNodeAndFetchRemovals(ctx context.Context, a nodeResponses
 	return remote, err
 }
 
-// checkNodeIDConflict fails with Conflict if the node in the catalog has this agent's name but another node ID. Usually this
-// agent has a new node ID or replaces a dead agent, and the leader soon assigns the node to it. If gossip shows the
-// leader that the other agent is alive, the name belongs to that host.
+// checkNodeIDConflict fails with Conflict if the node in the catalog has this agent's name but another node ID. Usually
+// this agent has a new node ID or replaces a dead agent, and the leader soon assigns the node to it. If gossip shows
+// the leader that the other agent is alive, the name belongs to that host.
 func (s *Syncer) checkNodeIDConflict(ctx context.Context, remote *local.RemoteNode) error {
 	node := s.state.Node()
 	if remote == nil || remote.ID == "" || strings.EqualFold(remote.ID, node.ID) {
@@ -351,8 +351,9 @@ func (s *Syncer) putToCatalog(ctx context.Context, path, token string, body json
 	return resp.Body, markPermanentRejectionInvalid(err)
 }
 
-// handleChangeResult records the result of a change that was sent with token. A rejected change counts as sent. If a token
-// other than the agent's is denied, the agent's token is used to retry a deregistration, or to report failing checks.
+// handleChangeResult records the result of a change that was sent with token. A rejected change counts as sent. If a
+// token other than the agent's is denied, the agent's token is used to retry a deregistration, or to report failing
+// checks.
 func (s *Syncer) handleChangeResult(ctx context.Context, token string, m *encodedChange, err error) error {
 	denied := failure.Is(err, failure.PermissionDenied)
 	switch {

@@ -18,9 +18,10 @@ const degradePath = "/v1/ctl/catalog/degrade"
 const blockedNote = "\nThe token of this registration is denied, so a recovery will not reach the catalog: " +
 	"register it again with a valid token."
 
-// sendFailingChecksAsAgent sends the status of the failing checks in list with the agent's token, so that a service whose token
-// was deleted does not stay healthy in the catalog. The client gains nothing by it: the servers change only a check that
-// they already have for the same service, only its status and output, and only for the worse; or they start maintenance.
+// sendFailingChecksAsAgent sends the status of the failing checks in list with the agent's token, so that a service
+// whose token was deleted does not stay healthy in the catalog. The client gains nothing by it: the servers change only
+// a check that they already have for the same service, only its status and output, and only for the worse; or they
+// start maintenance.
 func (s *Syncer) sendFailingChecksAsAgent(ctx context.Context, list []*local.Check) error {
 	for _, c := range list {
 		if c.Status == api.Passing {

@@ -38,8 +38,8 @@ const (
 // fieldPaths lists the logged fields of a request body and of its response body.
 type fieldPaths struct{ request, response []string }
 
-// loggedFields contains the members for routes whose path does not name the object, or not completely. The ID of a token is its
-// secret in old versions of Consul, and therefore not in it.
+// loggedFields contains the members for routes whose path does not name the object, or not completely. The ID of a
+// token is its secret in old versions of Consul, and therefore not in it.
 var loggedFields = map[string]fieldPaths{
 	"/v1/agent/service/register": {request: []string{"ID", "Name", "Connect.SidecarService.Name"}},
 	"/v1/agent/check/register":   {request: []string{"ID", "CheckID", "Name", "ServiceID"}},

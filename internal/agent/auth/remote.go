@@ -114,8 +114,8 @@ const (
 	primaryDownPeriod = 30 * time.Second
 )
 
-// checkPrimaryDownAndRetry reports whether the primary datacenter recently failed to respond. It periodically retries in the
-// background.
+// checkPrimaryDownAndRetry reports whether the primary datacenter recently failed to respond. It periodically retries
+// in the background.
 func (r *remoteTokens) checkPrimaryDownAndRetry(ctx context.Context, token string) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()

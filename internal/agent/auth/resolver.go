@@ -1,9 +1,9 @@
 // Package auth is an agent's side of ACLs: it resolves the tokens of requests, and stores the tokens that the agent
 // itself uses.
 //
-// [Resolver] is the only place that turns a secret into permissions. It tries, in this order: the [Grant] of the request,
-// the agent's recovery token, the state of a server, and another agent (a server for a client agent, the primary
-// datacenter for a secondary one).
+// [Resolver] is the only place that turns a secret into permissions. It tries, in this order: the [Grant] of the
+// request, the agent's recovery token, the state of a server, and another agent (a server for a client agent, the
+// primary datacenter for a secondary one).
 package auth
 
 import (
@@ -35,8 +35,8 @@ const PhaseFile = "acl-phase"
 // maxCached is the number of tokens whose rules are cached. When there are more, the cache is emptied.
 const maxCached = 10_000
 
-// unknownTokenDelay is the time before an unknown token is rejected. Each one costs a request to the leader, and the delay
-// slows down clients that guess tokens, or repeat a wrong one as fast as they can.
+// unknownTokenDelay is the time before an unknown token is rejected. Each one costs a request to the leader, and the
+// delay slows down clients that guess tokens, or repeat a wrong one as fast as they can.
 const unknownTokenDelay = 100 * time.Millisecond
 
 // Config contains the settings of a Resolver.
@@ -148,8 +148,8 @@ func NewResolver(cfg Config) (*Resolver, error) {
 // Phase returns the phase that was set last.
 func (r *Resolver) Phase() acl.Phase { return acl.Phase(r.phase.Load()) }
 
-// effectivePhase is like Phase, but a stricter phase in the state of a server applies before SetPhase is called. Otherwise
-// a new server would serve the data that it has just received without ACLs.
+// effectivePhase is like Phase, but a stricter phase in the state of a server applies before SetPhase is called.
+// Otherwise a new server would serve the data that it has just received without ACLs.
 func (r *Resolver) effectivePhase() acl.Phase {
 	p := r.Phase()
 	if p == acl.Enforcing || r.state == nil {
@@ -161,7 +161,8 @@ func (r *Resolver) effectivePhase() acl.Phase {
 // Enabled reports whether ACLs are in any phase but acl.Off.
 func (r *Resolver) Enabled() bool { return r.effectivePhase() != acl.Off }
 
-// ExpireCache makes the next request with each cached token fetch its rules again. While that fails, the down policy applies.
+// ExpireCache makes the next request with each cached token fetch its rules again. While that fails, the down policy
+// applies.
 func (r *Resolver) ExpireCache() {
 	if r.remote != nil {
 		r.remote.expireAll()
@@ -212,8 +213,8 @@ func (r *Resolver) isRecoveryToken(token string) bool {
 	return subtle.ConstantTimeCompare([]byte(token), []byte(r.cfg.Tokens.Get().AgentRecovery)) == 1
 }
 
-// resolvesFromStateStore reports whether this agent's state is authoritative for a token. In a secondary datacenter it is
-// for local tokens, and for all tokens once they have been replicated.
+// resolvesFromStateStore reports whether this agent's state is authoritative for a token. In a secondary datacenter it
+// is for local tokens, and for all tokens once they have been replicated.
 func (r *Resolver) resolvesFromStateStore(token string) (bool, error) {
 	if r.state == nil || r.remote == nil {
 		return r.state != nil, nil
@@ -226,7 +227,8 @@ func (r *Resolver) resolvesFromStateStore(token string) (bool, error) {
 	return r.state.isDatacenterLocalToken(token)
 }
 
-// ResolvesInPrimary reports whether this server resolves a token in the primary datacenter rather than in its own state.
+// ResolvesInPrimary reports whether this server resolves a token in the primary datacenter rather than in its own
+// state.
 func (r *Resolver) ResolvesInPrimary(token string) bool {
 	fromState, err := r.resolvesFromStateStore(token)
 	return r.state != nil && err == nil && !fromState
@@ -348,9 +350,9 @@ func (r *Resolver) PermissionsVersion(ctx context.Context, token string, fresh b
 // freshKey is the context key that requests fresh permissions.
 type freshKey struct{}
 
-// RulesFor returns the rules that a token has in a datacenter, for the agents that resolve it there. Only servers may call
-// it. It fails as PermissionDenied if the token does not exist, which a local token does only in its own datacenter, and as
-// NoServer if the rules are unknown because the primary datacenter is unreachable.
+// RulesFor returns the rules that a token has in a datacenter, for the agents that resolve it there. Only servers may
+// call it. It fails as PermissionDenied if the token does not exist, which a local token does only in its own
+// datacenter, and as NoServer if the rules are unknown because the primary datacenter is unreachable.
 func (r *Resolver) RulesFor(ctx context.Context, token, datacenter string) (*aclapi.Rules, error) {
 	if _, err := r.Resolve(ctx, token); err != nil {
 		return nil, err // unknown or expired; on success, the state is current enough to contain the token
@@ -365,8 +367,8 @@ func (r *Resolver) RulesFor(ctx context.Context, token, datacenter string) (*acl
 	}
 }
 
-// TokenForRemoteDC returns the token with which a client is known in other datacenters. Local tokens do not leave theirs,
-// so the client is anonymous there.
+// TokenForRemoteDC returns the token with which a client is known in other datacenters. Local tokens do not leave
+// theirs, so the client is anonymous there.
 func (r *Resolver) TokenForRemoteDC(token string) string {
 	if r.state == nil || token == "" {
 		return token

@@ -91,8 +91,8 @@ func (s *stateStoreTokens) lookupSubject(ctx context.Context, token string) (*su
 	return &e.subject, nil
 }
 
-// loadEntry returns the valid token with a secret, or nil. Until the leader has created the anonymous token, requests without
-// a token have no rules.
+// loadEntry returns the valid token with a secret, or nil. Until the leader has created the anonymous token, requests
+// without a token have no rules.
 func (s *stateStoreTokens) loadEntry(token string) (*stateEntry, error) {
 	secret := cmp.Or(token, acl.AnonymousSecret)
 	tx, abandoned := s.db.Read()
@@ -166,8 +166,8 @@ func (s *stateStoreTokens) rulesForToken(ctx context.Context, token, datacenter 
 	return &found, err
 }
 
-// isBootstrapped reports whether a management token was created. In a secondary datacenter, this fact is replicated after
-// the tokens.
+// isBootstrapped reports whether a management token was created. In a secondary datacenter, this fact is replicated
+// after the tokens.
 func (s *stateStoreTokens) isBootstrapped() (bool, error) {
 	tx, _ := s.db.Read()
 	last, err := acl.LastBootstrapIndex(tx)

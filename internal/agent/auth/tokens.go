@@ -58,8 +58,8 @@ func (t Tokens) withOverrides(overrides Tokens) Tokens {
 // TokensFile is the file in the data directory with the tokens that were set through the API.
 const TokensFile = "acl-tokens"
 
-// Store contains the tokens that an agent uses: those of its configuration, and those that were set through the API, which
-// have precedence. It may be used concurrently.
+// Store contains the tokens that an agent uses: those of its configuration, and those that were set through the API,
+// which have precedence. It may be used concurrently.
 type Store struct {
 	path     string // "" if tokens are not stored
 	onChange func()

@@ -41,8 +41,8 @@ type lastResult struct {
 // Query runs a prepared query, or returns nil if there is none with this name. Queries that select
 // instances near their client use the address from.
 //
-// The result can differ each time, so every call needs a server. If none responds in time, Query returns the last result
-// of the query instead, whichever client it was for, unless o requires a newer one.
+// The result can differ each time, so every call needs a server. If none responds in time, Query returns the last
+// result of the query instead, whichever client it was for, unless o requires a newer one.
 func (s *Store) Query(ctx context.Context, dc, name string, from netip.Addr, o Options) (*QueryResult, error) {
 	if !o.Wait {
 		return nil, ErrNotCached
@@ -102,8 +102,8 @@ func isOutage(err error) bool {
 	}
 }
 
-// executeAndCachePreparedQuery executes a query and updates its last result. The results have their own limits, equal to those
-// of the entries.
+// executeAndCachePreparedQuery executes a query and updates its last result. The results have their own limits, equal
+// to those of the entries.
 func (s *Store) executeAndCachePreparedQuery(ctx context.Context, k key, from netip.Addr, o Options) (*QueryResult, error) {
 	found, size, err := s.executePreparedQuery(ctx, k, from, o)
 	if isOutage(err) {

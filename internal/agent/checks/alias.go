@@ -36,8 +36,8 @@ func AliasStatus(checks []AliasedCheck) (status, output string) {
 // aliasWait is the wait time of blocking queries to the catalog.
 const aliasWait = time.Minute
 
-// newRemoteAliasProbe returns the probe for an alias of another node. Each run blocks until the node's checks change or, while
-// the node or service is not in the catalog, until the node changes.
+// newRemoteAliasProbe returns the probe for an alias of another node. Each run blocks until the node's checks change
+// or, while the node or service is not in the catalog, until the node changes.
 func (r *Runner) newRemoteAliasProbe(d *Definition) probe {
 	absent, index := false, uint64(0)
 	return func(ctx context.Context) (string, string) {

@@ -309,8 +309,8 @@ func (r *Runner) runCheck(ctx context.Context, s *scheduledCheck) {
 	r.publishResult(s, publish, output)
 }
 
-// rescheduleAndApplyThresholds processes the result of a run and schedules the next one. It returns the status to publish, or "" for none.
-// The caller holds r.mu.
+// rescheduleAndApplyThresholds processes the result of a run and schedules the next one. It returns the status to
+// publish, or "" for none. The caller holds r.mu.
 func (r *Runner) rescheduleAndApplyThresholds(ctx context.Context, s *scheduledCheck, status string) string {
 	if r.checks[s.id] != s || ctx.Err() != nil {
 		return ""

@@ -92,8 +92,8 @@ func newTransport(conf *tls.Config) *http.Transport {
 	}
 }
 
-// newRestrictedTransport returns a transport that is restricted to AllowedNetworks. It does not use a proxy, which could reach
-// other networks.
+// newRestrictedTransport returns a transport that is restricted to AllowedNetworks. It does not use a proxy, which
+// could reach other networks.
 func (r *Runner) newRestrictedTransport(conf *tls.Config) *http.Transport {
 	t := newTransport(conf)
 	if len(r.cfg.AllowedNetworks) > 0 {

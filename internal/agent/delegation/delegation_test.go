@@ -160,7 +160,8 @@ func (c *cluster) issueCredential(token, method, uri string) string {
 	return credential
 }
 
-// sendRequest sends a request to the agent of a node. It returns what the handler resolves the credential to, and the body.
+// sendRequest sends a request to the agent of a node. It returns what the handler resolves the credential to, and the
+// body.
 func (c *cluster) sendRequest(node, credential, method, uri string) (auth authz.Authorizer, body string, err error) {
 	resolver, err := agentacl.NewResolver(agentacl.Config{Enabled: true, Node: node, API: client.New(c)})
 	c.requireNoError(err)

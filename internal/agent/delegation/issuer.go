@@ -30,7 +30,8 @@ const (
 
 	// Path is the route that issues credentials.
 	Path = "/v1/ctl/credential"
-	// credentialPrefix begins every credential. The issuer's address and the encrypted token follow, separated by a dot.
+	// credentialPrefix begins every credential. The issuer's address and the encrypted token follow, separated by a
+	// dot.
 	credentialPrefix = "ctl-credential."
 	// maxSize is the maximum size of a credential in bytes, and of the URI of its request. The longest URI contains
 	// a percent-encoded reason for maintenance of 4 KiB.
@@ -111,7 +112,8 @@ type issueResponse struct {
 	Credential string
 }
 
-// handleIssueCredential needs no permission, because the token's permissions are checked when the credential is redeemed.
+// handleIssueCredential needs no permission, because the token's permissions are checked when the credential is
+// redeemed.
 func (i *Issuer) handleIssueCredential(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
 	token := r.Options.Token
 	if _, err := i.cfg.ACLs.Resolve(ctx, token); err != nil {
@@ -177,7 +179,8 @@ func (i *Issuer) handleRedeemCredential(ctx context.Context, r *Redemption) (*Gr
 	return g, nil
 }
 
-// decryptAndVerifyCredential returns the request and the token of a credential, or false if it is not valid for the request now.
+// decryptAndVerifyCredential returns the request and the token of a credential, or false if it is not valid for the
+// request now.
 func (i *Issuer) decryptAndVerifyCredential(r *Redemption) (p parsedRequest, token string, ok bool) {
 	_, sealed, ok := splitCredential(r.Credential)
 	if !ok || len(r.Request.Node)+len(r.Request.URI) > maxSize {
@@ -229,7 +232,8 @@ func (i *Issuer) grantedPermissions(auth authz.Authorizer, p parsedRequest, serv
 	return granted
 }
 
-// fetchSecretIfCallerIsNode returns the secret of the token that a request sets, if the caller is the node of the request.
+// fetchSecretIfCallerIsNode returns the secret of the token that a request sets, if the caller is the node of the
+// request.
 func (i *Issuer) fetchSecretIfCallerIsNode(ctx context.Context, token string, p parsedRequest) (string, error) {
 	if caller := i.cfg.Caller(ctx); !caller.Server && !strings.EqualFold(caller.Node, p.node) {
 		return "", failure.Newf(failure.PermissionDenied,

@@ -160,8 +160,8 @@ func readTCPMessage(r io.Reader) ([]byte, error) {
 // EDNS.
 const maxRecursed = 5
 
-// addAddressesFromRecursors adds the addresses of a name in another zone as records of owner. If no recursor responds, it
-// adds none.
+// addAddressesFromRecursors adds the addresses of a name in another zone as records of owner. If no recursor responds,
+// it adds none.
 func (x *exchange) addAddressesFromRecursors(owner dnswire.Name, host string, ttl uint32, section *[]dnswire.Record, answerIndex int32) error {
 	if len(x.settings.Recursors) == 0 {
 		return nil

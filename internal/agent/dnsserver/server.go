@@ -371,8 +371,8 @@ func (s *Server) handleTCPQuery(ctx context.Context, packet []byte, ip netip.Add
 	return s.handleBlocking(ctx, packet, overTCP, ip)
 }
 
-// HandleQuery returns the wire-format response to a client's query, or nil if there is none. It behaves as over TCP, with
-// the same rate limit. It may be called before Run.
+// HandleQuery returns the wire-format response to a client's query, or nil if there is none. It behaves as over TCP,
+// with the same rate limit. It may be called before Run.
 func (s *Server) HandleQuery(ctx context.Context, packet []byte, client netip.Addr) []byte {
 	resp, x := s.handleTCPQuery(ctx, packet, client)
 	defer s.exchanges.Put(x)

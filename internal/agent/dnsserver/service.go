@@ -373,8 +373,8 @@ func (x *exchange) addHostRecords(owner dnswire.Name, host string, f addressFami
 	return x.addCNAMEAndResolve(owner, next, f, ttl, section, depth+1, answerIndex)
 }
 
-// addInZoneAddresses adds the addresses of a name in the server's zones. If the name refers to another host name, it returns
-// that name.
+// addInZoneAddresses adds the addresses of a name in the server's zones. If the name refers to another host name, it
+// returns that name.
 func (x *exchange) addInZoneAddresses(owner dnswire.Name, s parsedName, f addressFamily, ttl uint32, section *[]dnswire.Record, answerIndex int32) (cnameTarget string, err error) {
 	add := func(a cache.Address) {
 		if f.includes(a.IP) {

@@ -299,8 +299,8 @@ func (s *Store) issueLeaf(ctx context.Context, k key, r *rootsWatch) (*Leaf, err
 	return leaf, nil
 }
 
-// jitteredRenewalAge returns the age at which a leaf is renewed: about two thirds of its lifetime, with jitter so that leaves
-// of the same age are not renewed at once.
+// jitteredRenewalAge returns the age at which a leaf is renewed: about two thirds of its lifetime, with jitter so that
+// leaves of the same age are not renewed at once.
 func jitteredRenewalAge(lifetime time.Duration) time.Duration {
 	const from, spread = 0.6, 0.4 / 3
 	return time.Duration((from + spread*rand.Float64()) * float64(lifetime))

@@ -47,8 +47,8 @@ func (a *localAliases) newAliasPermissions(auth authz.Authorizer, target string)
 	return access
 }
 
-// isLocalAlias reports whether a check is an alias of this node or of one of its services. recomputeAliasStatuses sets its
-// status, not the runner.
+// isLocalAlias reports whether a check is an alias of this node or of one of its services. recomputeAliasStatuses sets
+// its status, not the runner.
 func (r *registry) isLocalAlias(c *checkState) bool {
 	return c.def != nil && c.def.Kind() == checks.Alias &&
 		(c.def.AliasNode == "" || strings.EqualFold(c.def.AliasNode, r.cfg.Node.Name))
@@ -134,8 +134,8 @@ func (s *State) AuthorizeAliases(ctx context.Context, ready func()) error {
 	}
 }
 
-// refreshAliasPermissions updates the permissions of all local aliases. It returns false if a token could not be resolved;
-// its aliases then keep their permissions. It locks mu, but not while it resolves a token.
+// refreshAliasPermissions updates the permissions of all local aliases. It returns false if a token could not be
+// resolved; its aliases then keep their permissions. It locks mu, but not while it resolves a token.
 func (a *localAliases) refreshAliasPermissions(ctx context.Context) (complete bool) {
 	byToken := a.clientAliasesByToken()
 	resolved := make(map[string]authz.Authorizer, len(byToken)) // nil for a token that does not exist
@@ -182,14 +182,14 @@ func (a *localAliases) clientAliasesByToken() map[string][]*checkState {
 	return byToken
 }
 
-// isComputedAlias reports whether recomputeAliasStatuses sets the status of a check. After a restart, an alias of another
-// service keeps its status until its token has been resolved.
+// isComputedAlias reports whether recomputeAliasStatuses sets the status of a check. After a restart, an alias of
+// another service keeps its status until its token has been resolved.
 func (a *localAliases) isComputedAlias(c *checkState) bool {
 	return a.isLocalAlias(c) && (c.alias.known || !a.needsPermissionCheck(c) || a.ownsTarget(c, a.targetServiceName(c)))
 }
 
-// recomputeAliasStatuses computes the status of local aliases. They start as passing and are iterated to a fixed point. That
-// also works for aliases of aliases, and mutual aliases do not remain critical.
+// recomputeAliasStatuses computes the status of local aliases. They start as passing and are iterated to a fixed point.
+// That also works for aliases of aliases, and mutual aliases do not remain critical.
 func (r *registry) recomputeAliasStatuses() {
 	if r.aliases.count == 0 {
 		return
@@ -235,8 +235,8 @@ func (a *localAliases) canReadTarget(c *checkState) bool {
 	return false
 }
 
-// computeAliasStatus returns the status and output of a local alias, given the status of the other aliases. A target that the
-// alias is not allowed to read appears not to exist.
+// computeAliasStatus returns the status and output of a local alias, given the status of the other aliases. A target
+// that the alias is not allowed to read appears not to exist.
 func (a *localAliases) computeAliasStatus(id string, aliases map[string]checks.AliasedCheck) (status, output string) {
 	alias := a.checks[id]
 	serviceID := alias.def.AliasService

@@ -95,8 +95,8 @@ func (cl caller) authorizeDeregistration(i *instance) error {
 	return cl.requireServiceOrNodeWrite(sidecar.row.Service)
 }
 
-// isReservedCheckID reports whether only the agent or the leader is allowed to register a check with this ID. It ignores
-// case, so that no check can impersonate one of theirs.
+// isReservedCheckID reports whether only the agent or the leader is allowed to register a check with this ID. It
+// ignores case, so that no check can impersonate one of theirs.
 func isReservedCheckID(id string) bool {
 	hasPrefix := len(id) >= len(api.ServiceMaintenanceCheckPrefix) && strings.EqualFold(id[:len(api.ServiceMaintenanceCheckPrefix)], api.ServiceMaintenanceCheckPrefix)
 	return hasPrefix || strings.EqualFold(id, api.NodeMaintenanceCheckID) || strings.EqualFold(id, api.SerfHealthCheckID)

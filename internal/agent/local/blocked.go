@@ -14,7 +14,8 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/failure"
 )
 
-// SetSyncError records why the agent cannot compare its registrations with the catalog, for [State.Blocked]; "" clears it.
+// SetSyncError records why the agent cannot compare its registrations with the catalog, for [State.Blocked]; "" clears
+// it.
 func (s *State) SetSyncError(reason string) {
 	s.registry.mu.Lock()
 	defer s.registry.mu.Unlock()
@@ -69,8 +70,8 @@ func (s *State) Blocked(ctx context.Context, visible func(api.Blocked) bool) []a
 	return list
 }
 
-// listRejectedAndOthers returns the registrations whose last write was rejected, and the others by their token. The agent
-// token is listed once, for the node. It locks mu.
+// listRejectedAndOthers returns the registrations whose last write was rejected, and the others by their token. The
+// agent token is listed once, for the node. It locks mu.
 func (r *registry) listRejectedAndOthers() (rejected []api.Blocked, byToken map[string][]api.Blocked) {
 	r.mu.Lock()
 	defer r.mu.Unlock()

@@ -91,7 +91,8 @@ func TestIncrementalDefaultsMatchFreshState(t *testing.T) {
 	}
 }
 
-// TestUnneededDefaultsArePruned changes an entry while no proxy needs it. A proxy that is registered later waits for the new one.
+// TestUnneededDefaultsArePruned changes an entry while no proxy needs it. A proxy that is registered later waits for
+// the new one.
 func TestUnneededDefaultsArePruned(t *testing.T) {
 	s := local.New(local.Config{Node: local.Node{Name: "n1"}, ProxyDefaults: true}, checks.New(checks.Config{}))
 	register := func() {

@@ -199,8 +199,8 @@ func (r *registry) deletionRecords(all selection) (records []journal.Record) {
 	return records
 }
 
-// flipOutdatedPendingFlags returns copies of the registrations that are pending on disk but not in memory, or the reverse,
-// and marks them as written. It locks mu.
+// flipOutdatedPendingFlags returns copies of the registrations that are pending on disk but not in memory, or the
+// reverse, and marks them as written. It locks mu.
 func (r *registry) flipOutdatedPendingFlags() (services []instance, checkList []checkState) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -222,9 +222,9 @@ func (r *registry) flipOutdatedPendingFlags() (services []instance, checkList []
 	return services, checkList
 }
 
-// takeTTLResultToSave returns the record for a TTL check's last result, or nil. An unchanged result is only rewritten after
-// half the TTL, and is valid on disk for that much longer, so that thousands of passing checks cause few writes. It
-// locks mu.
+// takeTTLResultToSave returns the record for a TTL check's last result, or nil. An unchanged result is only rewritten
+// after half the TTL, and is valid on disk for that much longer, so that thousands of passing checks cause few writes.
+// It locks mu.
 func (r *registry) takeTTLResultToSave(id string, changed bool, now time.Time) *savedTTL {
 	r.mu.Lock()
 	defer r.mu.Unlock()

@@ -35,8 +35,8 @@ func newExposedPorts(ports PortRange, log *slog.Logger) *exposedPorts {
 	return &exposedPorts{ports: ports, log: log, addresses: map[exposedService]string{}, taken: map[int]bool{}}
 }
 
-// assignPort sets the port at which a proxy exposes a check. It keeps a port that the check already has. Without a proxy or a
-// free port, it removes the port from the check.
+// assignPort sets the port at which a proxy exposes a check. It keeps a port that the check already has. Without a
+// proxy or a free port, it removes the port from the check.
 func (e *exposedPorts) assignPort(c *checkState) {
 	address, exposed := e.addresses[exposedService{id: c.row.ServiceID, name: c.row.ServiceName}]
 	if !exposed || c.def == nil || !c.def.IsExposable() {
@@ -88,8 +88,8 @@ func (c *checkState) runnerDefinition() *checks.Definition {
 	return &d
 }
 
-// ExposedChecks returns what a proxy must forward so that the checks of its service reach it, sorted by port. It is empty for a
-// proxy without Expose.Checks.
+// ExposedChecks returns what a proxy must forward so that the checks of its service reach it, sorted by port. It is
+// empty for a proxy without Expose.Checks.
 func ExposedChecks(s *State, proxy string) []ExposePath {
 	r := s.registry
 	r.mu.Lock()
@@ -118,8 +118,8 @@ func (i *instance) serviceWithExposedChecks() exposedService {
 	return exposedService{id: i.row.Proxy.DestinationServiceID, name: i.destinationService()}
 }
 
-// updateExposedCheckPorts assigns or releases the ports of the services' checks after a change to a proxy that exposes them or
-// did before. IDs may be "". If several proxies expose a service's checks, the one with the lowest ID is used.
+// updateExposedCheckPorts assigns or releases the ports of the services' checks after a change to a proxy that exposes
+// them or did before. IDs may be "". If several proxies expose a service's checks, the one with the lowest ID is used.
 func (r *registry) updateExposedCheckPorts(services ...exposedService) {
 	for _, service := range services {
 		if service.id == "" {

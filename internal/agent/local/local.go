@@ -255,8 +255,8 @@ func (s *State) authorizeAndReportTTL(id, status, output string) (changed bool, 
 	return row.Status != status || row.Output != output, s.registry.runner.Report(id, status, output)
 }
 
-// saveTTLResult writes a TTL check's last result to disk. It does not fsync: after a power failure the latest results may be
-// missing, until the service reports again.
+// saveTTLResult writes a TTL check's last result to disk. It does not fsync: after a power failure the latest results
+// may be missing, until the service reports again.
 func (s *storage) saveTTLResult(id string, changed bool) {
 	if s.disk.file == nil {
 		return

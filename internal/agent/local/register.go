@@ -82,8 +82,8 @@ func (s *State) journalAndPutService(reg *registration, sidecar *ServiceDefiniti
 	return mark, nil
 }
 
-// planServiceRegistration authorizes the registration of a service and its sidecar, which may be nil, and returns them with the
-// checks that they deregister. The caller holds writeMu.
+// planServiceRegistration authorizes the registration of a service and its sidecar, which may be nil, and returns them
+// with the checks that they deregister. The caller holds writeMu.
 func (s *State) planServiceRegistration(reg *registration, sidecar *ServiceDefinition, replaceChecks bool) ([]*registration, error) {
 	r := s.registry
 	r.mu.Lock()
@@ -216,7 +216,8 @@ func (s *State) AuthorizeCheck(d *checks.Definition) error {
 	return err
 }
 
-// authorizeAndBuildCheck authorizes the registration of a check, and returns it. The result is valid while the caller holds writeMu.
+// authorizeAndBuildCheck authorizes the registration of a check, and returns it. The result is valid while the caller
+// holds writeMu.
 func (cl caller) authorizeAndBuildCheck(d *checks.Definition, source Source) (*checkState, error) {
 	r := cl.reg
 	r.mu.Lock()
@@ -370,8 +371,8 @@ func (s *State) setMaintenance(d *checks.Definition, on bool, onApplied func()) 
 	return s.disk.fsyncUpTo(mark, onApplied)
 }
 
-// authorizeAndBuildMaintenanceCheck authorizes a change of maintenance mode, and returns the check that represents it. The caller holds
-// writeMu and registry.mu.
+// authorizeAndBuildMaintenanceCheck authorizes a change of maintenance mode, and returns the check that represents it.
+// The caller holds writeMu and registry.mu.
 func (cl caller) authorizeAndBuildMaintenanceCheck(d *checks.Definition) (*checkState, error) {
 	var service *Service
 	token := ""

@@ -180,8 +180,8 @@ func (r *registry) markReregistered(k syncstate.Key, source Source) {
 	}
 }
 
-// putAndStartCheck registers and starts a check. It replaces one with the same id, and keeps its status unless it belonged to
-// a service with another name.
+// putAndStartCheck registers and starts a check. It replaces one with the same id, and keeps its status unless it
+// belonged to a service with another name.
 func (r *registry) putAndStartCheck(id string, c *checkState) {
 	old := r.checks[id]
 	if old != nil && old.row.ServiceName != c.row.ServiceName {
@@ -314,8 +314,8 @@ func (r *registry) obsoleteCheckIDs(serviceID string, keepChecks map[string]*che
 	return ids
 }
 
-// uninheritableCheckIDs returns the IDs of the checks that i must not inherit, because it replaces a service with another
-// name and they were registered with another token. Their owner was never authorized for the new service.
+// uninheritableCheckIDs returns the IDs of the checks that i must not inherit, because it replaces a service with
+// another name and they were registered with another token. Their owner was never authorized for the new service.
 func (r *registry) uninheritableCheckIDs(i *instance) (ids []string) {
 	if old := r.services[i.row.ID]; old == nil || old.row.Service == i.row.Service {
 		return nil

@@ -109,8 +109,8 @@ func (s *State) planSidecar(d *ServiceDefinition, source Source) (*registration,
 	return reg, nil
 }
 
-// chooseSidecarPort returns the port for a sidecar: the one in the definition, the one it already has, or the lowest free one
-// in the range.
+// chooseSidecarPort returns the port for a sidecar: the one in the definition, the one it already has, or the lowest
+// free one in the range.
 func (r *registry) chooseSidecarPort(d *ServiceDefinition) (int, error) {
 	if d.Port != 0 || d.SocketPath != "" {
 		return d.Port, nil

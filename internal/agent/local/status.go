@@ -20,7 +20,8 @@ func (r *registry) Update(id, status, output string) {
 	}
 }
 
-// setCheckStatus sets the status and output of a check, and reports whether they must be synced to the catalog immediately.
+// setCheckStatus sets the status and output of a check, and reports whether they must be synced to the catalog
+// immediately.
 func (r *registry) setCheckStatus(id, status, output string) bool {
 	c := r.checks[id]
 	if c == nil {

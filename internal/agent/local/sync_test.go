@@ -120,8 +120,8 @@ func TestCompare(t *testing.T) {
 	}
 }
 
-// TestRestartKeepsStatuses restarts an agent whose checks were passing. They have not run again when the agent compares them
-// with the catalog.
+// TestRestartKeepsStatuses restarts an agent whose checks were passing. They have not run again when the agent compares
+// them with the catalog.
 func TestRestartKeepsStatuses(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()

@@ -207,7 +207,8 @@ func (m *Metrics) mustGetOrCreateSeries(name string, k Kind, labels []Label) *se
 	return s
 }
 
-// getOrCreateSeries returns the series, or Metrics.discard if there are too many. It fails if the name has another kind.
+// getOrCreateSeries returns the series, or Metrics.discard if there are too many. It fails if the name has another
+// kind.
 func (m *Metrics) getOrCreateSeries(name string, k Kind, labels []Label) (*series, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()

@@ -226,7 +226,8 @@ func (a *API) forwardWithCredential(ctx context.Context, m gossip.Member, req *R
 	return err
 }
 
-// isUnknownTokenError reports whether err is the response of an agent, which may be of any version, to an unknown token.
+// isUnknownTokenError reports whether err is the response of an agent, which may be of any version, to an unknown
+// token.
 func isUnknownTokenError(err error) bool {
 	return strings.Contains(err.Error(), failure.TextACLNotFound)
 }
@@ -247,8 +248,8 @@ func (a *API) sendToNextHop(ctx context.Context, m gossip.Member, req *Request, 
 	return cmp.Or(err, notConnected)
 }
 
-// exchangeTokenForCredential returns a copy of req with a credential in place of its token. Each attempt needs its own, because
-// a credential is lost with the server that issued it.
+// exchangeTokenForCredential returns a copy of req with a credential in place of its token. Each attempt needs its own,
+// because a credential is lost with the server that issued it.
 func (a *API) exchangeTokenForCredential(ctx context.Context, req *Request) (*Request, error) {
 	method, path, query := req.equivalentHTTPRequest()
 	delegated := delegation.Request{Node: req.Node, Method: method, URI: path + "?" + query.Encode()}

@@ -122,8 +122,8 @@ func (k *DefaultsWatcher) fetchConfigEntries(ctx context.Context, token string, 
 	return k.decodeConfigEntries(resp.Body, services), resp.Index, nil
 }
 
-// decodeConfigEntries returns the entries in a response. Those that cannot be decoded are missing: another query would have the same
-// response, and proxies that wait for it would never be in the catalog.
+// decodeConfigEntries returns the entries in a response. Those that cannot be decoded are missing: another query would
+// have the same response, and proxies that wait for it would never be in the catalog.
 func (k *DefaultsWatcher) decodeConfigEntries(body []byte, services []string) *proxydefaults.Entries {
 	found := &proxydefaults.Entries{Services: map[string]*entry.ServiceDefaults{}}
 	d := json.NewDecoder(bytes.NewReader(body))
@@ -146,8 +146,8 @@ func (k *DefaultsWatcher) decodeConfigEntries(body []byte, services []string) *p
 	return found
 }
 
-// decodeEntryOrLog decodes the next entry in d. If that is not possible, it logs the error and leaves into unchanged. It
-// fails only if d cannot continue after the entry.
+// decodeEntryOrLog decodes the next entry in d. If that is not possible, it logs the error and leaves into unchanged.
+// It fails only if d cannot continue after the entry.
 func decodeEntryOrLog[T any](k *DefaultsWatcher, d *json.Decoder, into **T, name string, services []string) error {
 	var text json.RawMessage
 	if err := d.Decode(&text); err != nil {

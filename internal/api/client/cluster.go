@@ -14,8 +14,8 @@ func TrackCluster(ctx context.Context) context.Context {
 	return context.WithValue(ctx, clusterIDsKey{}, new(clusterIDsByDatacenter))
 }
 
-// clusterIDsByDatacenter maps each datacenter to the ID of the cluster that returned the last index. A nil *clusterIDsByDatacenter tracks
-// nothing.
+// clusterIDsByDatacenter maps each datacenter to the ID of the cluster that returned the last index. A nil
+// *clusterIDsByDatacenter tracks nothing.
 type clusterIDsByDatacenter struct{ ids sync.Map }
 
 func clusterIDsFromContext(ctx context.Context) *clusterIDsByDatacenter {

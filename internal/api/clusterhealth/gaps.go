@@ -80,8 +80,8 @@ func readACLVisibility(ctx context.Context, agent *client.Client, scope Scope) (
 	return v, err
 }
 
-// probeACLVisibility is readACLVisibility for Consul agents. They flag filtered results only if the request has a token, so
-// it also tests the ACL rules for the names in scope. The empty name matches only a rule for all names.
+// probeACLVisibility is readACLVisibility for Consul agents. They flag filtered results only if the request has a
+// token, so it also tests the ACL rules for the names in scope. The empty name matches only a rule for all names.
 func probeACLVisibility(ctx context.Context, agent *client.Client, scope Scope) (v health.Visibility, err error) {
 	type permission struct {
 		Resource, Segment, Access string
@@ -119,7 +119,8 @@ func probeACLVisibility(ctx context.Context, agent *client.Client, scope Scope) 
 	return v, err
 }
 
-// readUnsyncedRegistrations returns the registrations of the queried agent that the catalog rejects. Consul agents report none.
+// readUnsyncedRegistrations returns the registrations of the queried agent that the catalog rejects. Consul agents
+// report none.
 func readUnsyncedRegistrations(ctx context.Context, agent *client.Client, scope Scope) ([]health.Unsynced, error) {
 	blocked, err := agent.BlockedRegistrations(ctx, client.Options{})
 	if err != nil && !isNotFound(err) {

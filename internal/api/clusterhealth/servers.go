@@ -143,8 +143,8 @@ func newServers(evaluated *health.Servers, raft []*health.Server) *Servers {
 	return s
 }
 
-// setLeaderUnlessMissing sets the leader to the server that satisfies match, unless that server is down: the others briefly keep
-// reporting a failed leader.
+// setLeaderUnlessMissing sets the leader to the server that satisfies match, unless that server is down: the others
+// briefly keep reporting a failed leader.
 func (s *Servers) setLeaderUnlessMissing(match func(*health.Server) bool) {
 	for _, p := range s.Raft {
 		if match(p) && !slices.Contains(s.Missing, p) {

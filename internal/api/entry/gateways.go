@@ -303,8 +303,8 @@ type HTTPRouteMatch struct {
 	Query   []ValueMatch
 }
 
-// ValueMatch is a condition for a path, header or parameter. Match is exact, prefix, regex, and more for headers. A path
-// has no name.
+// ValueMatch is a condition for a path, header or parameter. Match is exact, prefix, regex, and more for headers. A
+// path has no name.
 type ValueMatch struct {
 	Match string
 	Name  string `json:",omitempty"`

@@ -88,7 +88,8 @@ func (e *ServiceIntentions) validateJWTProviders() error {
 
 func isPartialWildcard(name string) bool { return name != Wildcard && strings.Contains(name, Wildcard) }
 
-// normalizeAndValidate validates s and fills in its computed fields. Error messages are meant to be appended to the source's path.
+// normalizeAndValidate validates s and fills in its computed fields. Error messages are meant to be appended to the
+// source's path.
 func (s *Source) normalizeAndValidate(destination string) error {
 	switch {
 	case s.Name == "":

@@ -247,8 +247,8 @@ type httpMatchSpec struct {
 
 var httpMethods = []string{"GET", "HEAD", "POST", "PUT", "PATCH", "DELETE", "CONNECT", "OPTIONS", "TRACE"}
 
-// normalizeAndValidate validates the conditions and converts the methods to upper case. Error messages are meant to be appended to
-// the path of the route or permission.
+// normalizeAndValidate validates the conditions and converts the methods to upper case. Error messages are meant to be
+// appended to the path of the route or permission.
 func (r httpMatchSpec) normalizeAndValidate() error {
 	// Messages about a field look like "Route[0] PathExact …" and "Permissions[0].HTTP.PathExact …".
 	field := func(format string, args ...any) error {

@@ -202,8 +202,8 @@ var (
 // messageKeys are the JSON fields that usually contain the reason, in order of preference.
 var messageKeys = []string{"error", "message", "reason", "detail", "details", "description", "errors", "title"}
 
-// reasonFromJSON returns the message in a JSON object, or "" if text is not one. An object without a common message field may
-// report the state of several components: the longest string is most likely the reason.
+// reasonFromJSON returns the message in a JSON object, or "" if text is not one. An object without a common message
+// field may report the state of several components: the longest string is most likely the reason.
 func reasonFromJSON(text string) string {
 	if !strings.HasPrefix(text, "{") && !strings.HasPrefix(text, "[") {
 		return ""

@@ -44,8 +44,8 @@ type Servers struct {
 	Missing []*Server
 	// Removed lists servers that are no longer in Raft, if there are fewer voters than wanted.
 	Removed []string
-	// Hidden means that ACLs hide the gossip member of a voter, so that Alive and Wanted may be wrong. Alive is an upper
-	// bound.
+	// Hidden means that ACLs hide the gossip member of a voter, so that Alive and Wanted may be wrong. Alive is an
+	// upper bound.
 	Hidden bool `json:",omitempty"`
 }
 

@@ -79,8 +79,8 @@ type replicator struct {
 	written, deleted int
 }
 
-// forEachKVPage calls onPage with each page of the keys below prefix that o selects: pairs, or names if o has "keys". It
-// fails if the token is not allowed to read all of them, because missing keys would be deleted.
+// forEachKVPage calls onPage with each page of the keys below prefix that o selects: pairs, or names if o has "keys".
+// It fails if the token is not allowed to read all of them, because missing keys would be deleted.
 func forEachKVPage[T kvPair | string](ctx context.Context, c *replicator, datacenter, prefix string, o client.Options, onPage func(page []T, first bool, total int, index uint64) error) error {
 	o.Datacenter, o.Token = datacenter, c.Token
 	for first := true; ; first = false {

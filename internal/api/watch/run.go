@@ -157,8 +157,8 @@ func eventsAfter(c Change, position string) ([]byte, error) {
 	return c.Body, nil
 }
 
-// indexFromEventID returns the X-Consul-Index of a list whose last event has this ID, a UUID: the XOR of its two halves.
-// Source: the public Go client.
+// indexFromEventID returns the X-Consul-Index of a list whose last event has this ID, a UUID: the XOR of its two
+// halves. Source: the public Go client.
 func indexFromEventID(id string) string {
 	b, err := hex.DecodeString(strings.ReplaceAll(id, "-", ""))
 	if err != nil || len(b) != 16 {

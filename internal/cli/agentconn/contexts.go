@@ -71,10 +71,10 @@ func selectContext(flags *pflag.FlagSet, lookupEnv func(string) (string, bool)) 
 	return c, nil
 }
 
-// ignoreContextIfOverridden marks the selected context as ignored if a setting of higher precedence changes the address. A
-// context's address, token and protection belong together: the token must not be sent to another address, and the
-// protection does not apply there. Only a context given with --context is kept, with --http-addr as another route to
-// the same cluster.
+// ignoreContextIfOverridden marks the selected context as ignored if a setting of higher precedence changes the
+// address. A context's address, token and protection belong together: the token must not be sent to another address,
+// and the protection does not apply there. Only a context given with --context is kept, with --http-addr as another
+// route to the same cluster.
 func (s *resolvedSettings) ignoreContextIfOverridden(c selectedContext, lookupEnv func(string) (string, bool)) selectedContext {
 	if c.Context == nil || c.origin == fromFlagContext {
 		return c

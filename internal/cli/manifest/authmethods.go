@@ -136,8 +136,8 @@ func (k authMethodKind) Read(ctx context.Context, a Agent, names []string) ([]Do
 	})
 }
 
-// readBindingRulesIfUnchanged returns the binding rules of the auth method that have describes. It fails with failure.Conflict if
-// the method or its rules have changed since.
+// readBindingRulesIfUnchanged returns the binding rules of the auth method that have describes. It fails with
+// failure.Conflict if the method or its rules have changed since.
 func (k authMethodKind) readBindingRulesIfUnchanged(ctx context.Context, a Agent, d Document, have *Document) ([]ruleJSON, error) {
 	found, rules, err := k.readWithBindingRules(ctx, a, d.Name)
 	switch {

@@ -112,8 +112,8 @@ func (r *documentReader) convertStruct(n *yaml.Node, path string, t reflect.Type
 	return object
 }
 
-// forEachMappingEntry calls fn for each member of an object, including those merged with the key <<. The object's own members
-// take precedence.
+// forEachMappingEntry calls fn for each member of an object, including those merged with the key <<. The object's own
+// members take precedence.
 func (r *documentReader) forEachMappingEntry(n *yaml.Node, path string, fn func(key, value *yaml.Node)) {
 	if n = resolveAlias(n); n.Kind != yaml.MappingNode {
 		r.addProblem(n, "%s must be an object", path)

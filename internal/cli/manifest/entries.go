@@ -96,7 +96,8 @@ func decodeObject(text json.RawMessage) (map[string]any, error) {
 	return members, nil
 }
 
-// toDocument returns the document of an entry in a response. It fails if this version does not know a field of the entry.
+// toDocument returns the document of an entry in a response. It fails if this version does not know a field of the
+// entry.
 func (e configEntryKind) toDocument(members map[string]any) (*Document, error) {
 	name, _ := members["Name"].(string)
 	stripDefaultTenancy(members)

@@ -39,7 +39,8 @@ func FieldsOf(t reflect.Type) []Field {
 	return fields
 }
 
-// SpecFields returns the type of a spec and its fields. The kind and the name of a configuration entry are not part of it.
+// SpecFields returns the type of a spec and its fields. The kind and the name of a configuration entry are not part of
+// it.
 func SpecFields(spec any) (reflect.Type, []Field) {
 	t := reflect.TypeOf(spec)
 	if t.Kind() == reflect.Pointer {
@@ -52,8 +53,8 @@ func SpecFields(spec any) (reflect.Type, []Field) {
 	return t, fields
 }
 
-// encodeCanonical returns the canonical form of a spec, which is a struct or a pointer to one: its fields in their order, without
-// those that have their zero value.
+// encodeCanonical returns the canonical form of a spec, which is a struct or a pointer to one: its fields in their
+// order, without those that have their zero value.
 func encodeCanonical(spec any) json.RawMessage {
 	_, fields := SpecFields(spec)
 	return appendJSONObject(nil, reflect.Indirect(reflect.ValueOf(spec)), fields)
@@ -76,7 +77,8 @@ func appendJSONObject(dst []byte, v reflect.Value, fields []Field) []byte {
 	return append(dst, '}')
 }
 
-// isEmptyField reports whether a field is omitted from its object. A pointer to a zero value is not: it differs from nil.
+// isEmptyField reports whether a field is omitted from its object. A pointer to a zero value is not: it differs from
+// nil.
 func isEmptyField(v reflect.Value) bool {
 	switch v.Kind() {
 	case reflect.Map, reflect.Slice:

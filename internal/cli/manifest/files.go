@@ -201,8 +201,8 @@ func parseYAML(data []byte) (values []*yaml.Node, err error) {
 	}
 }
 
-// parseJSONAsYAMLNodes returns the values in a file as YAML nodes with line numbers. The YAML parser cannot be used, because it
-// rejects some valid JSON.
+// parseJSONAsYAMLNodes returns the values in a file as YAML nodes with line numbers. The YAML parser cannot be used,
+// because it rejects some valid JSON.
 func parseJSONAsYAMLNodes(data []byte) (values []*yaml.Node, err error) {
 	d := json.NewDecoder(bytes.NewReader(data))
 	d.UseNumber()

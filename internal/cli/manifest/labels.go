@@ -82,8 +82,8 @@ func (a unfilteredAgent) Do(ctx context.Context, method, path string, query url.
 	return resp, err
 }
 
-// parseLabelRecord returns the objects in the record of a label. It is a JSON object with the names of each kind, so that the
-// names of many thousand objects fit into the value of a key.
+// parseLabelRecord returns the objects in the record of a label. It is a JSON object with the names of each kind, so
+// that the names of many thousand objects fit into the value of a key.
 func parseLabelRecord(record Document) ([]Document, error) {
 	var k Key
 	var names map[string][]string

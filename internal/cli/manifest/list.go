@@ -7,7 +7,8 @@ import (
 )
 
 // List returns the objects of the cluster of a whose kind is one of kinds, or of all kinds if there are none, and whose
-// names begin with prefix. They are in the order of Kinds, then of their names. The records of labels are not among them.
+// names begin with prefix. They are in the order of Kinds, then of their names. The records of labels are not among
+// them.
 func List(ctx context.Context, a Agent, kinds []string, prefix string) (found []Document, omitted []Omitted, err error) {
 	for _, k := range Kinds() {
 		if len(kinds) > 0 && !slices.Contains(kinds, k.Kind()) {

@@ -25,8 +25,8 @@ type Document struct {
 	// Spec is a JSON object in the canonical form that Kind.Canonicalize returns.
 	Spec json.RawMessage `json:"spec,omitempty"`
 
-	// Index is the ModifyIndex of the object in the cluster that the document was read from. It is 0 for a document of a
-	// file.
+	// Index is the ModifyIndex of the object in the cluster that the document was read from. It is 0 for a document of
+	// a file.
 	Index uint64 `json:"-"`
 	// Position is the location in a file, such as "web.yaml:12", or "" for a document read from a cluster.
 	Position string `json:"-"`

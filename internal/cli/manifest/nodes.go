@@ -151,9 +151,9 @@ func (k externalNodeKind) Read(ctx context.Context, a Agent, names []string) ([]
 	})
 }
 
-// applyTxnIfUnchanged atomically applies the operations returned for the node's current state. It fails with failure.Conflict if
-// the node no longer matches have. Each operation is a check-and-set, which is retried if only a check's status has
-// changed.
+// applyTxnIfUnchanged atomically applies the operations returned for the node's current state. It fails with
+// failure.Conflict if the node no longer matches have. Each operation is a check-and-set, which is retried if only a
+// check's status has changed.
 func (k externalNodeKind) applyTxnIfUnchanged(ctx context.Context, a Agent, d Document, have *Document, operations func(*catalogNode) []any) error {
 	var rejected error
 	for range maxAttempts {

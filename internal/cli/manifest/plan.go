@@ -32,8 +32,8 @@ func (c Change) Verb() string {
 	}
 }
 
-// Plan returns the changes that turn the existing objects into the wanted ones. Objects that exist and are not wanted are
-// deleted, so callers pass only those that they may delete. Both lists contain each object at most once.
+// Plan returns the changes that turn the existing objects into the wanted ones. Objects that exist and are not wanted
+// are deleted, so callers pass only those that they may delete. Both lists contain each object at most once.
 //
 // The order is that of dependencies: objects are written before those that refer to them, and deleted after them.
 func Plan(want, have []Document) []Change {

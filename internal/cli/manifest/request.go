@@ -74,7 +74,8 @@ func convertCASError(err error, d Document) error {
 	return err
 }
 
-// casQueryParams returns the parameters of a write that requires the ModifyIndex of have; nil requires that there is no object.
+// casQueryParams returns the parameters of a write that requires the ModifyIndex of have; nil requires that there is no
+// object.
 func casQueryParams(have *Document) url.Values {
 	index := uint64(0)
 	if have != nil {

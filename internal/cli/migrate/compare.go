@@ -67,8 +67,8 @@ func decideChange(sourceHash, targetHash uint64, lastCopy copyRecord, hasLastCop
 	}
 }
 
-// diffObjectGroup returns the changes that a group needs. After the first pass, it reads only the objects that changed in
-// the old cluster.
+// diffObjectGroup returns the changes that a group needs. After the first pass, it reads only the objects that changed
+// in the old cluster.
 func (m *Migration) diffObjectGroup(ctx context.Context, p *objectGroup) (*comparison, error) {
 	source, omitted, err := p.list(ctx, m.From)
 	if err != nil {

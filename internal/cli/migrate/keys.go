@@ -70,8 +70,8 @@ const (
 	maxKeysBytes = 200 << 10 // total size of the specs
 )
 
-// applyKeyChangesBatched creates, updates and deletes keys in batches and calls done for those that succeeded. It returns the
-// others, such as keys that another client has changed, unless only a transaction can write them.
+// applyKeyChangesBatched creates, updates and deletes keys in batches and calls done for those that succeeded. It
+// returns the others, such as keys that another client has changed, unless only a transaction can write them.
 func applyKeyChangesBatched(ctx context.Context, to manifest.Agent, changes []manifest.Change, done func(manifest.Change, error)) (unapplied []manifest.Change, err error) {
 	var mu sync.Mutex // held during calls of done, and guards others
 	group, reqCtx := errgroup.WithContext(ctx)

@@ -57,8 +57,8 @@ type Migration struct {
 	journal       *journal
 	keys, objects *objectGroup
 	health        healthCopier
-	// additive is true if objects that the old cluster lacks are never deleted in the new one. A snapshot can be older than an
-	// earlier copy, or from another cluster.
+	// additive is true if objects that the old cluster lacks are never deleted in the new one. A snapshot can be older
+	// than an earlier copy, or from another cluster.
 	additive bool
 
 	syncMu   sync.Mutex        // held while a group is compared and copied; guards the fields above

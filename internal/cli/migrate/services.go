@@ -92,8 +92,8 @@ func (c *serviceMirror) sync(ctx context.Context) error {
 	return nil
 }
 
-// buildMirroredNodes returns the nodes with their services, as documents by name. Mesh services are excluded, because the
-// clusters have different CAs.
+// buildMirroredNodes returns the nodes with their services, as documents by name. Mesh services are excluded, because
+// the clusters have different CAs.
 func (c *serviceMirror) buildMirroredNodes(ctx context.Context) (map[string]manifest.Document, error) {
 	var names map[string][]string
 	if _, err := getJSON(ctx, c.from, "/v1/catalog/services", nil, &names); err != nil {

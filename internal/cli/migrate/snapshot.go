@@ -45,7 +45,8 @@ var recomputedTypes = []string{
 	"SystemMetadata", "ServiceVirtualIP", "FreeVirtualIP", "ConnectCA", "ConnectCAConfig", "ConnectCAProviderState",
 }
 
-// ReadSnapshot reads the output of "consul snapshot decode". It keeps the keys in memory, and the other objects that are copied.
+// ReadSnapshot reads the output of "consul snapshot decode". It keeps the keys in memory, and the other objects that
+// are copied.
 func ReadSnapshot(from io.Reader) (*Snapshot, error) {
 	in := bufio.NewReaderSize(from, 1<<16)
 	if begin, _ := in.Peek(2); string(begin) == "\x1f\x8b" { // a short input is reported below
@@ -149,8 +150,8 @@ func (l *keyListReader) Read(p []byte) (int, error) {
 	return n, nil
 }
 
-// omittedSnapshotObjects returns the objects of a kind that a snapshot contains but omits from its responses, or nil if a is
-// not a snapshot. The kind "" means all kinds except KV keys.
+// omittedSnapshotObjects returns the objects of a kind that a snapshot contains but omits from its responses, or nil if
+// a is not a snapshot. The kind "" means all kinds except KV keys.
 func omittedSnapshotObjects(a manifest.Agent, kind string) (found []manifest.Omitted) {
 	if c, ok := a.(unfilteredAgent); ok {
 		a = c.Agent

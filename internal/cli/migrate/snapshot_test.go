@@ -178,7 +178,8 @@ func TestOmittedObjects(t *testing.T) {
 	}
 }
 
-// TestSnapshotDeletesNothing plans the copy of a snapshot to a cluster that has other objects, which an earlier one has created.
+// TestSnapshotDeletesNothing plans the copy of a snapshot to a cluster that has other objects, which an earlier one has
+// created.
 func TestSnapshotDeletesNothing(t *testing.T) {
 	t.Parallel()
 	from := readSnapshot(t, `{"Type":"KVS","Data":{"Key":"new"}}`)

@@ -225,7 +225,8 @@ const (
 	reasonUnparsable = "this version of ctl does not understand it: "
 )
 
-// addConfigEntry adds a configuration entry. Consul 1.16 stores it as the member Entry of an object, which may contain the kind.
+// addConfigEntry adds a configuration entry. Consul 1.16 stores it as the member Entry of an object, which may contain
+// the kind.
 func (r *snapshotReader) addConfigEntry(position int, data json.RawMessage) {
 	members, err := decodeObject(data)
 	if err != nil {
@@ -254,7 +255,8 @@ func (r *snapshotReader) addConfigEntry(position int, data json.RawMessage) {
 	}
 }
 
-// addExternalNodeRegistration adds a part of a node, unless the node has an agent, which registers it, or belongs to a peer.
+// addExternalNodeRegistration adds a part of a node, unless the node has an agent, which registers it, or belongs to a
+// peer.
 func (r *snapshotReader) addExternalNodeRegistration(position int, data json.RawMessage) {
 	type check struct{ CheckID string }
 	var part struct {

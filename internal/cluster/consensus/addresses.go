@@ -36,8 +36,8 @@ func (a *addressResolver) idQualifiedAddress(id raft.ServerID, configured raft.S
 	return raft.ServerAddress(id) + "@" + a.gossipAddressOr(id, configured)
 }
 
-// expectedSenderAddress returns a server's address from gossip, or "" if it is unknown. During gossipWarmup it falls back to the
-// Raft configuration. Later it does not, because a server unknown to gossip may have a new address.
+// expectedSenderAddress returns a server's address from gossip, or "" if it is unknown. During gossipWarmup it falls
+// back to the Raft configuration. Later it does not, because a server unknown to gossip may have a new address.
 func (a *addressResolver) expectedSenderAddress(id string) string {
 	if lookup := a.lookup(id); lookup != "" || time.Since(a.started) > gossipWarmup {
 		return lookup

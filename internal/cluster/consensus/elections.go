@@ -71,9 +71,9 @@ func (e *electionPolicy) isOnlyVoter() bool {
 	return voters == 1 && e.isEligibleVoter()
 }
 
-// fullDiskBlocksCandidacy reports whether this server should not become a candidate because its disk is full. If no other
-// server takes over for some time, a server that can store at least small entries does become a candidate, so that
-// reads have a leader.
+// fullDiskBlocksCandidacy reports whether this server should not become a candidate because its disk is full. If no
+// other server takes over for some time, a server that can store at least small entries does become a candidate, so
+// that reads have a leader.
 func (e *electionPolicy) fullDiskBlocksCandidacy() bool {
 	f := e.full()
 	if f == nil {

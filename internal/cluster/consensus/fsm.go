@@ -24,8 +24,8 @@ type fsmWrapper struct {
 	unknownCommandErr error
 	complete          atomic.Bool // see Node.HasCompleteState
 
-	// persistAppliedIndex persists the index up to which entries are about to be applied. It is called only once the state
-	// has been complete, because after a restart this index counts as the server's whole state.
+	// persistAppliedIndex persists the index up to which entries are about to be applied. It is called only once the
+	// state has been complete, because after a restart this index counts as the server's whole state.
 	recordApplied func(index uint64)
 	mu            sync.Mutex // held while a batch is applied
 	recording     bool

@@ -167,8 +167,8 @@ func (s *spaceMonitor) tryTransferLeadership(ctx context.Context, f *diskFullSta
 	}
 }
 
-// runLowSpaceCompaction compacts the log while the disk is nearly full, until ctx is done. It has its own goroutine, because a
-// snapshot waits for raft, and raft may wait for free space.
+// runLowSpaceCompaction compacts the log while the disk is nearly full, until ctx is done. It has its own goroutine,
+// because a snapshot waits for raft, and raft may wait for free space.
 func (s *spaceMonitor) runLowSpaceCompaction(ctx context.Context) {
 	for backoff.Sleep(ctx, spaceCheckInterval) {
 		if s.watchdog.diskSpace == nil || !s.watchdog.diskSpace.NeedsCompaction() {

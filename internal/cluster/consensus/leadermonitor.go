@@ -102,8 +102,8 @@ func (s *leaderMonitor) addSilentTicks(n int) int {
 	return s.ticks
 }
 
-// resetSilenceIfLeaderResponds checks that the leader is alive. A response resets the tick count, because heartbeats may be delayed by
-// packet loss or by this server.
+// resetSilenceIfLeaderResponds checks that the leader is alive. A response resets the tick count, because heartbeats
+// may be delayed by packet loss or by this server.
 func (s *leaderMonitor) resetSilenceIfLeaderResponds(ctx context.Context, id raft.ServerID, addr raft.ServerAddress, timeout time.Duration) {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()

@@ -129,8 +129,8 @@ func readLeadership(r *raft.Raft) Leadership {
 	}
 }
 
-// commitFirstEntryOfTerm commits an entry of this server's own term, which also commits all entries before it, and then sets
-// Leadership.Ready. It returns early if the term is over.
+// commitFirstEntryOfTerm commits an entry of this server's own term, which also commits all entries before it, and then
+// sets Leadership.Ready. It returns early if the term is over.
 func (t *leaderTracker) commitFirstEntryOfTerm(ctx context.Context, term uint64) {
 	for ctx.Err() == nil {
 		if l := t.value.Get(); !l.IsLeader || l.Term != term {

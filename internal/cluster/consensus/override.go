@@ -69,8 +69,8 @@ func OverrideServers(c Config, choose func(known []Server, generation uint64) ([
 	})
 }
 
-// logEndIgnoringOverride returns the last entry of the log or the snapshot, and the configuration at that entry. It ignores
-// an override at the end of the log that has not been applied.
+// logEndIgnoringOverride returns the last entry of the log or the snapshot, and the configuration at that entry. It
+// ignores an override at the end of the log that has not been applied.
 func (s *storage) logEndIgnoringOverride() (end raftlog.EntryID, config raft.Configuration, err error) {
 	snaps, err := s.snaps.List()
 	if err != nil {

@@ -31,8 +31,8 @@ type stateRestorer struct {
 	store   *storage
 	machine *fsmWrapper
 
-	// restored describes the state after restoreSnapshotAndReplay, and is nil if restoreSnapshotAndReplay left everything to raft. snapshot is
-	// the on-disk snapshot that restoreSnapshotAndReplay began with.
+	// restored describes the state after restoreSnapshotAndReplay, and is nil if restoreSnapshotAndReplay left
+	// everything to raft. snapshot is the on-disk snapshot that restoreSnapshotAndReplay began with.
 	restored *raft.SnapshotMeta
 	snapshot raft.SnapshotMeta
 	ready    time.Time // when raft was started
@@ -62,9 +62,10 @@ func (c *stateRestorer) markCompleteAfterCatchUp(ctx context.Context, leadership
 	}
 }
 
-// restoreSnapshotAndReplay restores the state that this server had when it stopped: it loads the newest snapshot and replays the
-// later entries that had been applied before. raft alone would apply entries only after a leader has sent the commit
-// index. Its RestoreCommittedLogs option loses the configuration, and blocks if there are more than 128 batches.
+// restoreSnapshotAndReplay restores the state that this server had when it stopped: it loads the newest snapshot and
+// replays the later entries that had been applied before. raft alone would apply entries only after a leader has sent
+// the commit index. Its RestoreCommittedLogs option loses the configuration, and blocks if there are more than 128
+// batches.
 //
 // It returns the snapshot store that makes raft start after the last restored entry. If the applied index is unknown,
 // restoreSnapshotAndReplay leaves everything to raft.

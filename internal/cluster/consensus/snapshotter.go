@@ -40,8 +40,8 @@ func newSnapshotter(c *Config, r *raft.Raft, m *fsmWrapper, s *storage, stopped 
 	return &snapshotter{cfg: c, raft: r, machine: m, store: s, raftDone: stopped, replayed: startupSnapshotDueIndex(c, r, s)}
 }
 
-// startupSnapshotDueIndex returns the index after the last log entry if a snapshot is due after startup, and 0 otherwise.
-// raft takes no snapshot before it has applied an entry itself.
+// startupSnapshotDueIndex returns the index after the last log entry if a snapshot is due after startup, and 0
+// otherwise. raft takes no snapshot before it has applied an entry itself.
 //
 // A snapshot is due if the log has more entries after the newest snapshot than the threshold, or lacks that snapshot's
 // last entry, as it does after receiving the snapshot from a leader. raft then knows only the snapshot listed by

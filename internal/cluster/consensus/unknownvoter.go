@@ -7,10 +7,10 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// rewriteUnknownCandidateID lets this server vote for a candidate that is not a voter in this server's configuration. The
-// entry that made it a voter may be only in the candidate's newer log, and Raft compares only the logs of candidates.
-// hashicorp/raft always rejects such a candidate, so if only these two servers are left, they would never elect a
-// leader. rewriteUnknownCandidateID replaces the ID in the request with that of a known voter.
+// rewriteUnknownCandidateID lets this server vote for a candidate that is not a voter in this server's configuration.
+// The entry that made it a voter may be only in the candidate's newer log, and Raft compares only the logs of
+// candidates. hashicorp/raft always rejects such a candidate, so if only these two servers are left, they would never
+// elect a leader. rewriteUnknownCandidateID replaces the ID in the request with that of a known voter.
 func rewriteUnknownCandidateID(r *raft.Raft, voteRequest any) {
 	var header *raft.RPCHeader
 	var term, index uint64

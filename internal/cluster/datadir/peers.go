@@ -34,8 +34,8 @@ const peersFormat = `[{"id": "NODE-ID", "address": "10.0.0.1:8300", "non_voter":
 // RecoverPeers applies peers.json in c.Dir, the Raft directory of a server that is not running, and deletes the file.
 // Without the file it does nothing. It must be called before [OpenServerIdentity], with the data directory locked.
 //
-// An error names the file, which is kept. If the file is invalid or the server has no complete log, the server's log and
-// identity are unchanged. After any other error or a crash, the next call completes the recovery.
+// An error names the file, which is kept. If the file is invalid or the server has no complete log, the server's log
+// and identity are unchanged. After any other error or a crash, the next call completes the recovery.
 func RecoverPeers(c consensus.Config) error {
 	path := filepath.Join(c.Dir, filePeers)
 	if _, err := os.Lstat(path); errors.Is(err, fs.ErrNotExist) {
@@ -152,8 +152,8 @@ func readPeersFile(path string) ([]consensus.Server, error) {
 	return servers, nil
 }
 
-// rewriteToRaftIDs replaces the node IDs in servers with the Raft IDs of self and of the known servers, and sorts servers by
-// ID. It returns the IDs that match none: this server's log may be older than their addition.
+// rewriteToRaftIDs replaces the node IDs in servers with the Raft IDs of self and of the known servers, and sorts
+// servers by ID. It returns the IDs that match none: this server's log may be older than their addition.
 func rewriteToRaftIDs(servers, known []consensus.Server, selfRaftID string) (unknownIDs []string, err error) {
 	for i, s := range servers {
 		var matches []string

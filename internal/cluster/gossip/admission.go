@@ -261,8 +261,8 @@ func (a *admission) rejectEarlyInboundJoinLocked(members ...*candidate) error {
 	return nil
 }
 
-// blockForeignClusterLocked rejects members of another cluster and blocks their addresses. Without the block, an agent from
-// another cluster that took over a member's address would respond to its probes, and the member would seem alive.
+// blockForeignClusterLocked rejects members of another cluster and blocks their addresses. Without the block, an agent
+// from another cluster that took over a member's address would respond to its probes, and the member would seem alive.
 // Members without a cluster are admitted.
 //
 // Reports about a third agent may be stale, for example after its cluster was rebuilt. So this agent does not trust
@@ -342,8 +342,8 @@ func (a *admission) replacedClustersLocked(members []*candidate) (replacedCluste
 	return replacedClusterIDs
 }
 
-// aliveNameAtAddrLocked returns the key of the alive member at the address of c. For a server, that member may have another
-// name, as in a cluster that was rebuilt on the same addresses.
+// aliveNameAtAddrLocked returns the key of the alive member at the address of c. For a server, that member may have
+// another name, as in a cluster that was rebuilt on the same addresses.
 func (a *admission) aliveNameAtAddrLocked(c *candidate) (lowerName string, ok bool) {
 	if r := a.byName[c.lowercaseName()]; r.alive && r.addr == c.addr {
 		return c.lowercaseName(), true
@@ -358,8 +358,8 @@ func (a *admission) aliveNameAtAddrLocked(c *candidate) (lowerName string, ok bo
 	return "", false
 }
 
-// rejectDuplicateDatacenterLocked rejects members whose datacenter has the same name as another one. Requests for that name
-// could reach either of the two.
+// rejectDuplicateDatacenterLocked rejects members whose datacenter has the same name as another one. Requests for that
+// name could reach either of the two.
 func (a *admission) rejectDuplicateDatacenterLocked(members []*candidate) error {
 	for _, c := range members {
 		if c.cluster == "" {
@@ -409,8 +409,8 @@ func (a *admission) markServerReplacedLocked(lowerName string) {
 	a.scheduleVerifyReplacedServersLocked()
 }
 
-// scheduleVerifyReplacedServers schedules a push/pull with the successors of replaced servers, unless this agent still has
-// another server from their cluster. It reports whether there are any.
+// scheduleVerifyReplacedServers schedules a push/pull with the successors of replaced servers, unless this agent still
+// has another server from their cluster. It reports whether there are any.
 func (a *admission) scheduleVerifyReplacedServers() bool {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -428,8 +428,9 @@ func (a *admission) scheduleVerifyReplacedServersLocked() (found bool) {
 	return found
 }
 
-// verifyClusterAfterLostPing records that a member did not respond to a UDP ping. If an agent from another cluster has taken over
-// the address, it ignores pings but accepts connections, so the member would seem alive until its cluster is verified.
+// verifyClusterAfterLostPing records that a member did not respond to a UDP ping. If an agent from another cluster has
+// taken over the address, it ignores pings but accepts connections, so the member would seem alive until its cluster is
+// verified.
 func (a *admission) verifyClusterAfterLostPing(name string) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -523,7 +524,8 @@ func (a *admission) rejectLocalNameConflictLocked(c *candidate) error {
 	return conflict
 }
 
-// admitUnlessDuplicateLocked rejects a member that has the name or node ID of another alive member, and admits it otherwise.
+// admitUnlessDuplicateLocked rejects a member that has the name or node ID of another alive member, and admits it
+// otherwise.
 func (a *admission) admitUnlessDuplicateLocked(c *candidate) error {
 	sameName := strings.EqualFold(c.name, a.name)
 	switch {

@@ -77,7 +77,8 @@ func (s *conflictTracker) record(c NameConflict) {
 	s.all[key] = c
 }
 
-// clearConflictsOfRejected deletes the conflicts in which the agent at addr was rejected, now that it has been admitted.
+// clearConflictsOfRejected deletes the conflicts in which the agent at addr was rejected, now that it has been
+// admitted.
 func (s *conflictTracker) clearConflictsOfRejected(addr string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -151,8 +151,8 @@ func (j *joiner) joinByPushPull(ctx context.Context, addr string) (joinRejection
 	}
 }
 
-// pushPullIfReachable does a push/pull with the agent at gossipAddr, if it accepts a connection within a second. Both agents
-// then know whether the other has the same name or is in another cluster.
+// pushPullIfReachable does a push/pull with the agent at gossipAddr, if it accepts a connection within a second. Both
+// agents then know whether the other has the same name or is in another cluster.
 func (j *joiner) pushPullIfReachable(ctx context.Context, gossipAddr string) {
 	addr, err := netip.ParseAddrPort(gossipAddr)
 	s := j.members.session.Load()
@@ -246,8 +246,8 @@ type dialResult struct {
 	err error
 }
 
-// probeTargetsOverTCP dials all targets concurrently and yields each when it connects or fails. Once one has connected, the
-// others have stragglerWait left.
+// probeTargetsOverTCP dials all targets concurrently and yields each when it connects or fails. Once one has connected,
+// the others have stragglerWait left.
 func probeTargetsOverTCP(ctx context.Context, t *transport.Transport, targets []joinTarget) func(yield func(dialResult) bool) {
 	return func(yield func(dialResult) bool) {
 		ctx, cancel := context.WithTimeout(ctx, dialTimeout)

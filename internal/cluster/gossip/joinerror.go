@@ -14,7 +14,8 @@ type AddressError struct {
 	Addr string
 	// Err is the cause. If that is known, the text ends with what to do.
 	Err error
-	// Reason is one of the constants api.RejectedOtherKey, api.RejectedOtherCluster and so on, or empty if none applies.
+	// Reason is one of the constants api.RejectedOtherKey, api.RejectedOtherCluster and so on, or empty if none
+	// applies.
 	Reason string
 	// Cluster is the cluster of the agents at the address, if the join failed because it differs from this agent's;
 	// otherwise empty.

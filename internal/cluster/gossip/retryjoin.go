@@ -294,7 +294,8 @@ func (r *RetryJoin) joinUnlessAlreadyMember(ctx context.Context, targets []joinT
 	return r.pool.joiner.joinTargets(ctx, targets, report)
 }
 
-// sleepUnlessTargetJoins waits for delay. It returns early if a target becomes a member because that agent joined this one.
+// sleepUnlessTargetJoins waits for delay. It returns early if a target becomes a member because that agent joined this
+// one.
 func (r *RetryJoin) sleepUnlessTargetJoins(ctx context.Context, delay time.Duration, targets []joinTarget) error {
 	timer := time.NewTimer(delay)
 	defer timer.Stop()

@@ -41,8 +41,8 @@ func (c Config) secureAndReadSnapshot() (previousMemberAddrs []string, err error
 	return slices.Sorted(maps.Values(alive)), nil
 }
 
-// parseAliveMemberAddrs returns the addresses, by name, of the members that were alive at the end of a Serf snapshot. It skips
-// unknown lines: addresses in a corrupt file are lost, which only makes the join slower.
+// parseAliveMemberAddrs returns the addresses, by name, of the members that were alive at the end of a Serf snapshot.
+// It skips unknown lines: addresses in a corrupt file are lost, which only makes the join slower.
 func parseAliveMemberAddrs(r io.Reader, rejoinAfterLeave bool) map[string]string {
 	alive := make(map[string]string)
 	for lines := bufio.NewScanner(r); lines.Scan(); {

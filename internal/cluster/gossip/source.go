@@ -21,9 +21,9 @@ type Source struct {
 	Addresses func(ctx context.Context) ([]string, error)
 }
 
-// discoverJoinAddrs queries all sources concurrently, and returns their addresses in source order. A failed source counts as
-// an address that does not respond. If a source returns more than maxAddrsPerSource, each call takes a new random
-// sample, because any of them may be alive.
+// discoverJoinAddrs queries all sources concurrently, and returns their addresses in source order. A failed source
+// counts as an address that does not respond. If a source returns more than maxAddrsPerSource, each call takes a new
+// random sample, because any of them may be alive.
 func discoverJoinAddrs(ctx context.Context, log *slog.Logger, sources []Source) (found []string, failures []AddressError) {
 	var (
 		wg   sync.WaitGroup

@@ -22,8 +22,8 @@ func (r Recovery) includesServer(raftID string) bool {
 	return slices.Contains(strings.Fields(r.Voters+" "+r.NonVoters), raftID)
 }
 
-// SetRecovery records a recovery of this server, and returns when it is on disk. complete is whether the log has the new
-// configuration.
+// SetRecovery records a recovery of this server, and returns when it is on disk. complete is whether the log has the
+// new configuration.
 func (s *Store) SetRecovery(r Recovery, complete bool) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -36,7 +36,8 @@ func (s *Store) SetRecovery(r Recovery, complete bool) error {
 // server's log may then contradict the cluster's, and it can only continue as a new server.
 func (s *Store) Superseded() <-chan struct{} { return s.superseded }
 
-// checkRecoveryOrSupersedeLocked fails with Conflict unless this server can accept Raft messages from p, which is in its cluster.
+// checkRecoveryOrSupersedeLocked fails with Conflict unless this server can accept Raft messages from p, which is in
+// its cluster.
 func (s *Store) checkRecoveryOrSupersedeLocked(p Peer) error {
 	id := s.current.Get()
 	const advice = "stop the listed servers, write the same raft/peers.json on each, and start them"

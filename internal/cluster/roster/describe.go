@@ -88,9 +88,9 @@ type LegacyProof struct {
 	ACLPhase string
 }
 
-// describeLegacyServer describes an older server by the gossip member that agrees with its proof, or else by previous, its
-// last description. Such a server cannot report that it is leaving, and a cluster of two would lose its quorum if it
-// were removed only after it has stopped. So gossip is trusted about that, until the server is upgraded.
+// describeLegacyServer describes an older server by the gossip member that agrees with its proof, or else by previous,
+// its last description. Such a server cannot report that it is leaving, and a cluster of two would lose its quorum if
+// it were removed only after it has stopped. So gossip is trusted about that, until the server is upgraded.
 func describeLegacyServer(addr string, proof LegacyProof, previous gossip.Member, members []gossip.Member) (*description, error) {
 	agrees := func(m gossip.Member) bool {
 		s, ok := gossip.ServerFromMember(m)

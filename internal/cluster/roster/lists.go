@@ -9,8 +9,8 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/watchable"
 )
 
-// snapshot is the result of the probes so far. It is immutable. The lists combine it with the current state of gossip, so
-// that a caller that has just joined a pool sees its servers at least as unconfirmed.
+// snapshot is the result of the probes so far. It is immutable. The lists combine it with the current state of gossip,
+// so that a caller that has just joined a pool sees its servers at least as unconfirmed.
 type snapshot struct {
 	confirmed []confirmation // in order of precedence
 	peers     []Peer
@@ -65,8 +65,8 @@ func findGossipEntry(s gossip.Server, gossipServers []gossip.Server) (gossip.Ser
 	return gossip.Server{}, false
 }
 
-// sortConfirmedByPrecedence decides between real servers with the same name or ID, such as a server and a clone of its host. The
-// one in the Raft configuration comes first, then the one in gossip, then the one that responded first.
+// sortConfirmedByPrecedence decides between real servers with the same name or ID, such as a server and a clone of its
+// host. The one in the Raft configuration comes first, then the one in gossip, then the one that responded first.
 func (n *snapshot) sortConfirmedByPrecedence(gossipServers []gossip.Server) {
 	score := func(c confirmation) (score int) {
 		if c.responds {
@@ -85,8 +85,8 @@ func (n *snapshot) sortConfirmedByPrecedence(gossipServers []gossip.Server) {
 	})
 }
 
-// mergeWithGossip returns this agent if it is a server, the confirmed servers, and the hints that do not claim the name or an ID of a
-// server that responds. It is sorted by name.
+// mergeWithGossip returns this agent if it is a server, the confirmed servers, and the hints that do not claim the name
+// or an ID of a server that responds. It is sorted by name.
 func (n *snapshot) mergeWithGossip(local gossip.Member, gossipServers []gossip.Server) []listedServer {
 	var all []listedServer
 	taken, addrs, names := claimSet{}, map[string]bool{}, map[string]bool{}
@@ -163,8 +163,9 @@ func (r *Roster) ServersAndUnconfirmed() (known, others []gossip.Server) {
 	})
 }
 
-// Members returns the members of the pool, sorted by name, without those that claim the name or node ID of a server that
-// responds. A server is alive or leaving only if it responds: if only gossip reports that, it has gossip.StatusNone.
+// Members returns the members of the pool, sorted by name, without those that claim the name or node ID of a server
+// that responds. A server is alive or leaving only if it responds: if only gossip reports that, it has
+// gossip.StatusNone.
 func (r *Roster) Members() []gossip.Member {
 	members, _ := r.membersMarkingUnconfirmed(gossip.StatusNone)
 	return members
@@ -207,9 +208,9 @@ type RoutingSource struct{ roster *Roster }
 // RoutingSource returns the members for package routing.
 func (r *Roster) RoutingSource() RoutingSource { return RoutingSource{r} }
 
-// Members is like [Roster.Members], but servers that do not respond count as failed, so that they are tried last. While no
-// server responds, it returns what gossip reports: a request then does not wait for a probe, and its error shows what is wrong
-// with the connection. TLS keeps it from reaching a host that is not a server.
+// Members is like [Roster.Members], but servers that do not respond count as failed, so that they are tried last. While
+// no server responds, it returns what gossip reports: a request then does not wait for a probe, and its error shows
+// what is wrong with the connection. TLS keeps it from reaching a host that is not a server.
 func (s RoutingSource) Members() []gossip.Member {
 	if members, anyResponds := s.roster.membersMarkingUnconfirmed(gossip.StatusFailed); anyResponds {
 		return members
@@ -224,8 +225,8 @@ func (s RoutingSource) Changes() *watchable.Value[uint64] { return s.roster.Chan
 // to be called for each Raft message.
 func (r *Roster) ConfirmedAddress(raftID string) string { return r.current.Load().addresses[raftID] }
 
-// RespondingServers returns the servers that responded to their last probe, including this one. Its cost does not depend on the
-// number of members.
+// RespondingServers returns the servers that responded to their last probe, including this one. Its cost does not
+// depend on the number of members.
 func (r *Roster) RespondingServers() []gossip.Server {
 	var servers []gossip.Server
 	for _, s := range r.current.Load().mergeWithGossip(r.cfg.Gossip.LocalMember(), nil) {
@@ -246,8 +247,9 @@ func (r *Roster) ClusterID() string {
 	return ""
 }
 
-// AllPeersProbed reports whether every server in this server's Raft configuration has had a probe. Until then, the lists repeat
-// what gossip reports about servers that may well respond. [Roster.Changes] signals when the result may have changed.
+// AllPeersProbed reports whether every server in this server's Raft configuration has had a probe. Until then, the
+// lists repeat what gossip reports about servers that may well respond. [Roster.Changes] signals when the result may
+// have changed.
 func (r *Roster) AllPeersProbed() bool {
 	self, _ := gossip.ServerFromMember(r.cfg.Gossip.LocalMember())
 	probed := r.current.Load().probed

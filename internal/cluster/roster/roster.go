@@ -19,9 +19,9 @@ const (
 	// probeTimeout is the time in which a server must respond. With less, forged gossip is trusted about a server that
 	// is only busy; with more, a server that has lost its network is reported later.
 	probeTimeout = 3 * time.Second
-	// serverInterval and clientInterval are the times between two probes of a server while gossip reports no change. They
-	// bound how long forged gossip can hide a change. intervalPerMember extends the interval of client agents, so that a
-	// server gets at most 100 probes per second.
+	// serverInterval and clientInterval are the times between two probes of a server while gossip reports no change.
+	// They bound how long forged gossip can hide a change. intervalPerMember extends the interval of client agents, so
+	// that a server gets at most 100 probes per second.
 	serverInterval    = 2 * time.Second
 	clientInterval    = 10 * time.Second
 	intervalPerMember = 10 * time.Millisecond
@@ -32,12 +32,13 @@ const (
 	minRetryDelay = 100 * time.Millisecond
 	// maxUnconfirmedProbes limits the concurrent probes of addresses that only gossip knows, which can be any number.
 	maxUnconfirmedProbes = 64
-	// disputeTimeout is how long gossip is still ignored about a server that has stopped responding, if gossip was wrong about
-	// it until then. With less, a forgery that was placed in advance removes a server that restarts; with more, a server that
-	// dies right after a restart is removed later.
+	// disputeTimeout is how long gossip is still ignored about a server that has stopped responding, if gossip was
+	// wrong about it until then. With less, a forgery that was placed in advance removes a server that restarts; with
+	// more, a server that dies right after a restart is removed later.
 	disputeTimeout = 30 * time.Second
-	// rejoinWindow is how long a server still probes another one that has stopped without leaving, also after its removal from
-	// Raft. With less, forged gossip keeps out a server that reboots; with more, retired addresses are probed for longer.
+	// rejoinWindow is how long a server still probes another one that has stopped without leaving, also after its
+	// removal from Raft. With less, forged gossip keeps out a server that reboots; with more, retired addresses are
+	// probed for longer.
 	rejoinWindow = 15 * time.Minute
 	// warnAfter is how long an address may fail before that is logged as a warning: a starting server needs a moment.
 	warnAfter = 10 * time.Second
@@ -165,8 +166,8 @@ func (r *Roster) Run(ctx context.Context, ready func()) error {
 	}
 }
 
-// refreshRaftPeers reads the Raft configuration and reports whether it has changed. A client agent takes it from the servers
-// that respond, and keeps the last one while none does.
+// refreshRaftPeers reads the Raft configuration and reports whether it has changed. A client agent takes it from the
+// servers that respond, and keeps the last one while none does.
 func (r *Roster) refreshRaftPeers() bool {
 	var peers []Peer
 	if r.cfg.Peers != nil {

@@ -11,8 +11,8 @@ import (
 )
 
 const (
-	// probeInterval is the time between two probes of a server in another datacenter. disputedInterval applies while gossip
-	// contradicts a server that responds; it bounds how long a server that has really left stays listed.
+	// probeInterval is the time between two probes of a server in another datacenter. disputedInterval applies while
+	// gossip contradicts a server that responds; it bounds how long a server that has really left stays listed.
 	probeInterval    = 5 * time.Second
 	disputedInterval = 500 * time.Millisecond
 	// maxUnconfirmedProbes limits the concurrent probes of addresses that only gossip knows, which can be any number.
@@ -38,8 +38,8 @@ type probeResult struct {
 	responds bool
 }
 
-// remoteProber probes the servers of other datacenters, so that forged gossip cannot hide one that responds. It belongs to
-// [Router.Run].
+// remoteProber probes the servers of other datacenters, so that forged gossip cannot hide one that responds. It belongs
+// to [Router.Run].
 type remoteProber struct {
 	probe   func(context.Context, gossip.Server) bool // nil confirms nothing
 	known   map[endpoint]*remoteServer
@@ -47,8 +47,8 @@ type remoteProber struct {
 	probes  sync.WaitGroup
 }
 
-// trackAndReinsertResponding records the servers that gossip reports outside the local datacenter, and adds to found those that respond
-// although gossip reports otherwise. It returns the endpoints that respond.
+// trackAndReinsertResponding records the servers that gossip reports outside the local datacenter, and adds to found
+// those that respond although gossip reports otherwise. It returns the endpoints that respond.
 func (rs *remoteProber) trackAndReinsertResponding(serversByDC map[string]map[serverKey]gossip.Server, localDC string) map[endpoint]bool {
 	if rs.probe == nil {
 		return nil

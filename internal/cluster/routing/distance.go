@@ -18,8 +18,8 @@ const (
 	rttTolerance = 2 * time.Millisecond
 )
 
-// sortRemoteServersByDistance sorts the servers of other datacenters by distance, and reports whether the order changed. The
-// order of servers that are equally near stays the same. Failed servers stay last.
+// sortRemoteServersByDistance sorts the servers of other datacenters by distance, and reports whether the order
+// changed. The order of servers that are equally near stays the same. Failed servers stay last.
 func (r *Router) sortRemoteServersByDistance(t *serverTable) bool {
 	if r.cfg.Distance == nil {
 		return false

@@ -361,8 +361,8 @@ func (m *Mux) admitPeerAndRoute(c net.Conn, firstByte byte, peer tlsconf.Peer, a
 	return to, &peerConn{c, peer, Node{}}, nil
 }
 
-// checkProtocolAllowed returns the reason why peer must not use a protocol, or nil. It has to run before the Identity is
-// consulted, because a server without a cluster joins that of the first Raft connection that it accepts.
+// checkProtocolAllowed returns the reason why peer must not use a protocol, or nil. It has to run before the Identity
+// is consulted, because a server without a cluster joins that of the first Raft connection that it accepts.
 func checkProtocolAllowed(protocol byte, alpnProtocol string, peer tlsconf.Peer) error {
 	raft := protocol == firstByteRaft
 	switch {
@@ -425,8 +425,9 @@ type peerConn struct {
 	node Node // only of a reverse connection
 }
 
-// provisionalConn is a connection that this server accepted before it had a cluster. It fails once the server is in another
-// cluster than the caller, whose next hello is then rejected. That is how clients learn that their cluster was rebuilt.
+// provisionalConn is a connection that this server accepted before it had a cluster. It fails once the server is in
+// another cluster than the caller, whose next hello is then rejected. That is how clients learn that their cluster was
+// rebuilt.
 type provisionalConn struct {
 	net.Conn
 	check func() error

@@ -69,8 +69,8 @@ const (
 	Agents
 )
 
-// CallerOf returns what the certificate of the caller proves. ctx is the context of a handler; for any other context, it
-// returns the zero Peer, which proves nothing.
+// CallerOf returns what the certificate of the caller proves. ctx is the context of a handler; for any other context,
+// it returns the zero Peer, which proves nothing.
 func CallerOf(ctx context.Context) tlsconf.Peer {
 	p, ok := peer.FromContext(ctx)
 	if !ok {
@@ -90,8 +90,8 @@ func HostOf(ctx context.Context) string {
 	return ""
 }
 
-// authorizeAndCountStream checks the caller and quota of a new gRPC stream for r, before its request is read. It returns the
-// connection, whose releaseStreamSlot must be called, or a gRPC status.
+// authorizeAndCountStream checks the caller and quota of a new gRPC stream for r, before its request is read. It
+// returns the connection, whose releaseStreamSlot must be called, or a gRPC status.
 func (s *Server) authorizeAndCountStream(ctx context.Context, r Registration) (*meteredConn, error) {
 	p, ok := peer.FromContext(ctx)
 	if !ok {

@@ -17,14 +17,15 @@ const (
 	// maxHostBytes bounds the requests that a host has sent, completely or in part, and that have no response yet. It
 	// is large enough for maxPoolBytes and for the small requests of all blocking queries of an agent.
 	maxHostBytes = 48 << 20
-	// maxHostStreams bounds call streams, streams, and calls whose request has not arrived. A client agent needs one for
-	// each concurrent call that does not wait, and up to 1024 for change streams.
+	// maxHostStreams bounds call streams, streams, and calls whose request has not arrived. A client agent needs one
+	// for each concurrent call that does not wait, and up to 1024 for change streams.
 	maxHostStreams = 4096
 	// stallTimeout is how long a connection is not read while its host is above maxHostBytes. Then it is closed.
 	stallTimeout = 2 * time.Second
 )
 
-// A pool keeps below the quota: requests above largeRequestSize wait while maxPoolBytes of them are in flight on a connection.
+// A pool keeps below the quota: requests above largeRequestSize wait while maxPoolBytes of them are in flight on a
+// connection.
 const (
 	largeRequestSize = 4 << 10
 	maxPoolBytes     = 16 << 20

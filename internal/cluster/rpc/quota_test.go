@@ -76,7 +76,8 @@ func TestBytesInFlightAreBoundedPerHost(t *testing.T) {
 	})
 }
 
-// serveClients starts a server with mTLS. It returns its address and a function that returns a new pool of a client agent.
+// serveClients starts a server with mTLS. It returns its address and a function that returns a new pool of a client
+// agent.
 func serveClients(t *testing.T, regs ...Registration) (addr string, poolOf func(node string) *Pool) {
 	t.Helper()
 	p := newPKI(t)

@@ -134,7 +134,8 @@ func NewServer(cfg ServerConfig, regs ...Registration) (*Server, error) {
 	return s, nil
 }
 
-// maxRequestHeaderBytes bounds the HTTP/2 headers of a request, which have some hundred bytes. gRPC's default is 16 MiB.
+// maxRequestHeaderBytes bounds the HTTP/2 headers of a request, which have some hundred bytes. gRPC's default is 16
+// MiB.
 const maxRequestHeaderBytes = 4 << 10
 
 func serverOptions(cfg ServerConfig) []grpc.ServerOption {

@@ -99,8 +99,8 @@ func (e Entry) UnknownArguments() []string {
 	return names
 }
 
-// suggestExecProvider returns an entry that runs the go-discover binary, which supports all providers. It contains ellipses
-// instead of values.
+// suggestExecProvider returns an entry that runs the go-discover binary, which supports all providers. It contains
+// ellipses instead of values.
 func (e Entry) suggestExecProvider() string {
 	var b strings.Builder
 	b.WriteString(`provider=exec command="discover addrs provider=` + e.Provider())

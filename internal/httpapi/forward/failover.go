@@ -52,8 +52,8 @@ func (f *Forwarder) failOverIfLeaderless(ctx context.Context, dc, addr string, r
 	}
 }
 
-// startFailoverSearch probes the other servers in dc in the background, and prefers the first one that knows a leader. If
-// none does, the server at addr stays in use: during an election, the next in the list may be the failed leader. It
+// startFailoverSearch probes the other servers in dc in the background, and prefers the first one that knows a leader.
+// If none does, the server at addr stays in use: during an election, the next in the list may be the failed leader. It
 // also stays in use if grace is not 0 and it knows a leader after that time.
 func (f *Forwarder) startFailoverSearch(dc, addr string, grace time.Duration) *failoverSearch {
 	f.searches.mu.Lock()
@@ -126,9 +126,9 @@ func (f *Forwarder) findServerWithLeader(dc string, servers []gossip.Server, ski
 	return <-found
 }
 
-// sendWriteWithFailover sends a client agent's write to the server at addr. If the network drops the server's packets while another
-// server has a leader, later requests go there, and the write fails after about 3 s instead of when its connection
-// times out. It then fails as OutcomeUnknown, or as Unavailable if it was never sent.
+// sendWriteWithFailover sends a client agent's write to the server at addr. If the network drops the server's packets
+// while another server has a leader, later requests go there, and the write fails after about 3 s instead of when its
+// connection times out. It then fails as OutcomeUnknown, or as Unavailable if it was never sent.
 func (f *Forwarder) sendWriteWithFailover(ctx context.Context, addr string, req *httpapi.WireRequest) (*httpapi.WireResponse, error) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)

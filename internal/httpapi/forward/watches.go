@@ -52,8 +52,8 @@ func sharedWatchKey(dc string, r *httpapi.WireRequest) (watchKey, bool) {
 	return watchKey{dc, r.Path, r.RawQuery, r.Header, r.Token, r.MaxResponseBytes, r.Pretty}, true
 }
 
-// sendCoalesced returns the response to a blocking query. The first of several identical queries calls send, whose context
-// is canceled when no query is waiting any more.
+// sendCoalesced returns the response to a blocking query. The first of several identical queries calls send, whose
+// context is canceled when no query is waiting any more.
 func (w *watchGroup) sendCoalesced(ctx context.Context, k watchKey, send func(context.Context) (*httpapi.WireResponse, error)) (*httpapi.WireResponse, error) {
 	w.mu.Lock()
 	r := w.waiting[k]

@@ -36,8 +36,8 @@ type Config struct {
 	// MaxConnsPerClient is the maximum number of connections per IP address; zero means no limit.
 	// Unix sockets are not limited.
 	MaxConnsPerClient int
-	// MaxHeaderBytes is the maximum size of a request's line and headers; zero means 64 KiB. net/http parses them before
-	// any token is checked, and needs up to 40 times their size for that.
+	// MaxHeaderBytes is the maximum size of a request's line and headers; zero means 64 KiB. net/http parses them
+	// before any token is checked, and needs up to 40 times their size for that.
 	MaxHeaderBytes int
 	// ReadHeaderTimeout is the timeout for reading the request line and headers; zero means 5 s.
 	ReadHeaderTimeout time.Duration

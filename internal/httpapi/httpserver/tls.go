@@ -125,8 +125,8 @@ func (c *plainConn) Read(b []byte) (int, error) {
 	return n, err
 }
 
-// newNetHTTPErrorLog returns the logger for net/http: failed handshakes are passed to OnTLSError, and all other lines are logged
-// at level Debug.
+// newNetHTTPErrorLog returns the logger for net/http: failed handshakes are passed to OnTLSError, and all other lines
+// are logged at level Debug.
 func (s *Server) newNetHTTPErrorLog() *log.Logger {
 	debug := slog.NewLogLogger(s.cfg.Logger.Handler(), slog.LevelDebug)
 	return log.New(errorWriter{s, debug}, "", 0)

@@ -211,7 +211,8 @@ func (c *Conn) AwaitRequest() {
 	l.addParkedConn(c, Wait{Until: time.Now().Add(l.idleTimeout)}, true)
 }
 
-// addParkedConn adds c to the parked connections. It closes c and returns false if that is not possible. The mutex is held.
+// addParkedConn adds c to the parked connections. It closes c and returns false if that is not possible. The mutex is
+// held.
 func (l *Lot) addParkedConn(c *Conn, w Wait, awaitRequest bool) bool {
 	l.lastID++
 	id := l.lastID

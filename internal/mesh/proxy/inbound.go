@@ -204,8 +204,8 @@ func (in *inbound) authorizeAndForward(s *session, from *relay.Conn, identity *t
 	return nil
 }
 
-// authorizeAndAcquireSlot authorizes and counts a connection whose certificate has been verified. From then on, intention changes
-// apply to it.
+// authorizeAndAcquireSlot authorizes and counts a connection whose certificate has been verified. From then on,
+// intention changes apply to it.
 func (in *inbound) authorizeAndAcquireSlot(s *session, client serviceIdentity) (settings, error) {
 	in.mu.Lock() // so that applySnapshot cannot change the intentions meanwhile
 	defer in.mu.Unlock()

@@ -156,9 +156,9 @@ const randomEnd = 5 + 4 + 2 + 32
 
 var errConnectionLoop = errors.New("the connection has returned to this gateway: another cluster, or a load balancer, leads connections for its own services here")
 
-// trackHelloRejectingLoops registers a connection by its ClientHello. It fails if the gateway is already forwarding the same
-// connection: peers choose the addresses that the gateway forwards to, and a loop would let one client exhaust the file
-// descriptors. The caller must call untrack.
+// trackHelloRejectingLoops registers a connection by its ClientHello. It fails if the gateway is already forwarding the
+// same connection: peers choose the addresses that the gateway forwards to, and a loop would let one client exhaust the
+// file descriptors. The caller must call untrack.
 func (g *meshGateway) trackHelloRejectingLoops(hello []byte) (untrack func(), err error) {
 	first := string(hello[:min(len(hello), randomEnd)])
 	g.mu.Lock()

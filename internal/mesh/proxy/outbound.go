@@ -20,8 +20,8 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/logging"
 )
 
-// defaultConnectTimeout applies to upstreams without a discovery chain. Source: the public documentation of the built-in
-// proxy.
+// defaultConnectTimeout applies to upstreams without a discovery chain. Source: the public documentation of the
+// built-in proxy.
 const defaultConnectTimeout = 10 * time.Second
 
 // failureCooldown is how long an instance that failed to accept a connection is used only as a last resort.
@@ -188,9 +188,9 @@ type dialCandidate struct {
 	agentDown bool
 }
 
-// instancesInDialOrder returns the instances in dial order: the primary target before its failover targets, and weighted
-// random order within a target. Recently failed instances come next, then those whose agent is unreachable, unless they
-// also failed recently. It also returns the TLS handshake timeout.
+// instancesInDialOrder returns the instances in dial order: the primary target before its failover targets, and
+// weighted random order within a target. Recently failed instances come next, then those whose agent is unreachable,
+// unless they also failed recently. It also returns the TLS handshake timeout.
 func (o *outbound) instancesInDialOrder() ([]dialCandidate, time.Duration) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -270,8 +270,8 @@ func primaryAndFailoverTargets(u *proxycfg.Upstream) ([]upstreamTarget, error) {
 	return all, nil
 }
 
-// usableInstancesByWeight returns a target's healthy instances, followed by those whose agent is unreachable, each group in
-// weighted random order.
+// usableInstancesByWeight returns a target's healthy instances, followed by those whose agent is unreachable, each
+// group in weighted random order.
 func usableInstancesByWeight(e *proxycfg.Endpoints, r upstreamTarget) []dialCandidate {
 	if e == nil {
 		return nil

@@ -554,8 +554,8 @@ func TestNoValidConfiguration(t *testing.T) {
 	}
 }
 
-// TestApplicationThatGivesUp closes a connection while the proxy tries to reach the first of two instances, which do not
-// respond. The proxy must not try the second one.
+// TestApplicationThatGivesUp closes a connection while the proxy tries to reach the first of two instances, which do
+// not respond. The proxy must not try the second one.
 func TestApplicationThatGivesUp(t *testing.T) {
 	t.Parallel()
 	first, second := newApplication(t), newApplication(t) // without TLS

@@ -14,8 +14,8 @@ var denyAll = &intention.Rules{}
 // closedGateway is a gateway without ports and services. It is never modified.
 var closedGateway = &Gateway{}
 
-// rejectRequiredExtensions returns an error if a proxy of this kind requires one of the Envoy extensions. New ones are rejected
-// on write, but earlier versions stored them.
+// rejectRequiredExtensions returns an error if a proxy of this kind requires one of the Envoy extensions. New ones are
+// rejected on write, but earlier versions stored them.
 func rejectRequiredExtensions(proxyKind string, extensions []entry.EnvoyExtension) error {
 	for _, x := range extensions {
 		target := x.ProxyType()

@@ -103,8 +103,8 @@ func (b *gatewayBuilder) addSNIRoute(ctx context.Context, serverName string, k o
 	b.g.inputs = append(b.g.inputs, e)
 }
 
-// withoutOwnEndpoints removes this gateway from e. Other gateways may advertise its address, by mistake or on purpose, which
-// would make connections loop.
+// withoutOwnEndpoints removes this gateway from e. Other gateways may advertise its address, by mistake or on purpose,
+// which would make connections loop.
 func (b *gatewayBuilder) withoutOwnEndpoints(e *Endpoints) *Endpoints {
 	if e == nil {
 		return nil

@@ -14,8 +14,8 @@ type dependency struct {
 	seen *result
 }
 
-// keepWatchesIfUnchanged reports whether the upstream was built from the latest results. If so, it marks its objects as in
-// use.
+// keepWatchesIfUnchanged reports whether the upstream was built from the latest results. If so, it marks its objects as
+// in use.
 func (b *builtUpstream) keepWatchesIfUnchanged(w *Watcher) bool {
 	for _, u := range b.deps {
 		if u.latest.Load() != u.seen {
@@ -38,8 +38,8 @@ func (w *Watcher) enqueueChange(f *sharedWatch) {
 	w.wake()
 }
 
-// tryRebuildChangedUpstreams rebuilds the upstreams that depend on the changed objects, in a snapshot that is otherwise still
-// valid. It returns false if the changes can have other effects.
+// tryRebuildChangedUpstreams rebuilds the upstreams that depend on the changed objects, in a snapshot that is otherwise
+// still valid. It returns false if the changes can have other effects.
 func (w *Watcher) tryRebuildChangedUpstreams(ctx context.Context, changes []*sharedWatch) bool {
 	state := w.State.Get()
 	old := state.Snapshot

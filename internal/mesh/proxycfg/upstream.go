@@ -143,8 +143,8 @@ func (w *Watcher) buildUpstream(ctx context.Context, s *Snapshot, id upstreamID,
 
 var errNotRead = failure.New(failure.Unavailable, "the upstream has not been read yet")
 
-// isPermanentAPIError reports whether err is the response to a request that was processed. Unlike other errors, it can persist
-// until the configuration changes.
+// isPermanentAPIError reports whether err is the response to a request that was processed. Unlike other errors, it can
+// persist until the configuration changes.
 func isPermanentAPIError(err error) bool {
 	switch failure.KindOf(err) {
 	case failure.Invalid, failure.BadRequest, failure.NotFound, failure.PermissionDenied:

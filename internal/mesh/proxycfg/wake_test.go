@@ -17,7 +17,8 @@ func (unreachableAgent) Do(context.Context, string, string, url.Values, []byte) 
 	return 0, nil, nil, errors.New("no agent")
 }
 
-// TestWakeWithoutAChange wakes a Watcher for a change that it has already processed. A complete update would process all upstreams.
+// TestWakeWithoutAChange wakes a Watcher for a change that it has already processed. A complete update would process
+// all upstreams.
 func TestWakeWithoutAChange(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := New(Config{API: client.New(unreachableAgent{}), ID: "web-proxy"})

@@ -164,8 +164,8 @@ func (w *Watcher) wake() {
 	}
 }
 
-// recomputeAndPublish publishes the state computed from the objects, and watches exactly the objects it needs. It returns the
-// time until the state changes even if no object does, or 0.
+// recomputeAndPublish publishes the state computed from the objects, and watches exactly the objects it needs. It
+// returns the time until the state changes even if no object does, or 0.
 func (w *Watcher) recomputeAndPublish(ctx context.Context) time.Duration {
 	w.round, w.pending = w.round+1, 0
 	old := w.State.Get()
@@ -199,8 +199,8 @@ func (w *Watcher) logErrorTransition(old, next State) {
 	}
 }
 
-// watchAndGetLatest returns an object's latest value and the last read error, starting a watch if necessary. The value is nil
-// while it is unknown.
+// watchAndGetLatest returns an object's latest value and the last read error, starting a watch if necessary. The value
+// is nil while it is unknown.
 func watchAndGetLatest[T any](ctx context.Context, w *Watcher, k objectKey) (value *T, err error) {
 	k.api, k.token = w.c.API, w.c.Token
 	o := w.objects[k]
@@ -258,8 +258,8 @@ func (w *Watcher) computeState(ctx context.Context, old *Snapshot) (State, time.
 	return State{Snapshot: s, Err: err}, due
 }
 
-// trackDeregistrationGrace returns how much longer an unregistered proxy keeps its snapshot, or a negative value once the grace
-// period is over. It returns 0 for a registered proxy.
+// trackDeregistrationGrace returns how much longer an unregistered proxy keeps its snapshot, or a negative value once
+// the grace period is over. It returns 0 for a registered proxy.
 func (w *Watcher) trackDeregistrationGrace(now time.Time, deregistered bool) time.Duration {
 	if !deregistered {
 		w.missingSince = time.Time{}

@@ -6,7 +6,8 @@ import (
 	"time"
 )
 
-// BenchmarkChangedResource measures the next message to a client with 5,000 clusters, of which one has a changed instance.
+// BenchmarkChangedResource measures the next message to a client with 5,000 clusters, of which one has a changed
+// instance.
 func BenchmarkChangedResource(b *testing.B) {
 	d, now := newStreamState(true), time.Now()
 	all := Resources{}

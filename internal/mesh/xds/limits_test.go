@@ -27,7 +27,8 @@ func (emptySource) WatchResources(ctx context.Context, _ *Client, _ *watchable.V
 	return nil
 }
 
-// TestClientWithoutResources sends requests as fast as the server reads them. It must not store them, nor write them to the log.
+// TestClientWithoutResources sends requests as fast as the server reads them. It must not store them, nor write them to
+// the log.
 func TestClientWithoutResources(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var logged strings.Builder

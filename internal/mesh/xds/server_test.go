@@ -108,8 +108,8 @@ func clusters(t *testing.T, texts ...string) xds.Resources {
 	return all
 }
 
-// fakeEnvoy is a client that behaves as Envoy does: it requests clusters, then their endpoints, acknowledges clusters only when
-// it has these, and requests listeners only afterwards.
+// fakeEnvoy is a client that behaves as Envoy does: it requests clusters, then their endpoints, acknowledges clusters
+// only when it has these, and requests listeners only afterwards.
 type fakeEnvoy struct {
 	t      *testing.T
 	stream grpc.BidiStreamingClient[discovery.DeltaDiscoveryRequest, discovery.DeltaDiscoveryResponse]

@@ -261,8 +261,8 @@ func (d *streamState) nextResponse(all Resources, now time.Time) (r *response, w
 	return nil, 0
 }
 
-// buildAndRecordResponse returns a response with either changed or removed resources. It returns nil if there are none, unless
-// the client is waiting for its first list.
+// buildAndRecordResponse returns a response with either changed or removed resources. It returns nil if there are none,
+// unless the client is waiting for its first list.
 func (d *streamState) buildAndRecordResponse(t Type, s *subscription, all Resources, removalsOnly bool) *response {
 	r := &response{typ: t}
 	changed, removed := s.pendingChanges(t, all)

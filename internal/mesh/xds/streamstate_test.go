@@ -10,7 +10,8 @@ import (
 	"time"
 )
 
-// parseResources returns resources from a text such as "cluster a=1>a b=1, route r=2": types, names, versions and children.
+// parseResources returns resources from a text such as "cluster a=1>a b=1, route r=2": types, names, versions and
+// children.
 func parseResources(text string) Resources {
 	all := Resources{}
 	for part := range strings.SplitSeq(text, ", ") {
@@ -196,8 +197,8 @@ func TestStateOfTheWorld(t *testing.T) {
 	c.expectResponses(parseResources("cluster b=1"), "cluster b=1")
 }
 
-// TestRandomChanges changes resources and requested names at random. At the end of each exchange, the client must have the
-// newest version of everything that it requests.
+// TestRandomChanges changes resources and requested names at random. At the end of each exchange, the client must have
+// the newest version of everything that it requests.
 func TestRandomChanges(t *testing.T) {
 	random := rand.New(rand.NewPCG(1, 1))
 	for _, delta := range []bool{true, false} {

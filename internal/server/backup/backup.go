@@ -79,8 +79,8 @@ type Status struct {
 	Interval time.Duration
 	// Since is the time at which this process became responsible for the snapshots.
 	Since time.Time
-	// Last is the newest stored snapshot of this cluster, whichever process saved it; the zero Snapshot if there is none or if it
-	// is not known yet.
+	// Last is the newest stored snapshot of this cluster, whichever process saved it; the zero Snapshot if there is
+	// none or if it is not known yet.
 	Last Snapshot
 	// Took is the duration of this process's last successful attempt; 0 if there was none.
 	Took time.Duration

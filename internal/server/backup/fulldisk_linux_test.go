@@ -12,8 +12,8 @@ import (
 	"github.com/ctl-sh/ctl/internal/test/testenv"
 )
 
-// TestIntegrationFullDisk saves a snapshot that does not fit on the disk: the previous one remains, and the next one is saved once
-// there is space.
+// TestIntegrationFullDisk saves a snapshot that does not fit on the disk: the previous one remains, and the next one is
+// saved once there is space.
 func TestIntegrationFullDisk(t *testing.T) {
 	testenv.RequireRoot(t)
 	dir := t.TempDir()

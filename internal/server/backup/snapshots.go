@@ -56,8 +56,8 @@ func parseSnapshotName(datacenter string, f File) (Snapshot, bool) {
 	return Snapshot{Name: f.Name, Time: t, Index: index, Size: f.Size, Cluster: cluster}, err == nil
 }
 
-// tempSnapshotPath returns the path of an unfinished snapshot. It is always the same, so that those of killed processes do
-// not accumulate.
+// tempSnapshotPath returns the path of an unfinished snapshot. It is always the same, so that those of killed processes
+// do not accumulate.
 func tempSnapshotPath(dir, datacenter, node string) string {
 	return filepath.Join(dir, "."+namePrefix+datacenter+"-"+url.PathEscape(node)+".partial")
 }
@@ -82,8 +82,8 @@ func (r *snapshotJob) listSnapshots(ctx context.Context, clusterIDPrefix string)
 	return list, numForeign, nil
 }
 
-// newestNonFutureSnapshot returns the newest snapshot, or the zero Snapshot. It ignores those that a server with a wrong clock saved
-// in the future: there would be no new ones until then.
+// newestNonFutureSnapshot returns the newest snapshot, or the zero Snapshot. It ignores those that a server with a
+// wrong clock saved in the future: there would be no new ones until then.
 func newestNonFutureSnapshot(sorted []Snapshot, now time.Time) Snapshot {
 	for _, s := range slices.Backward(sorted) {
 		if !s.Time.After(now.Add(time.Minute)) {

@@ -107,8 +107,8 @@ func (r *Recorder) Run(ctx context.Context, ready func()) error {
 	return nil
 }
 
-// recordCatalogAndRaftChanges records changes of the state and of the Raft configuration once the server has caught up: while it starts,
-// it replays old log entries.
+// recordCatalogAndRaftChanges records changes of the state and of the Raft configuration once the server has caught up:
+// while it starts, it replays old log entries.
 func (r *Recorder) recordCatalogAndRaftChanges(ctx context.Context) {
 	for r.cfg.ReadBarrier(ctx) != nil {
 		if !backoff.Sleep(ctx, barrierRetryInterval) {

@@ -55,8 +55,8 @@ type Service struct {
 	// Listed is true if Keys contains all instances.
 	Listed bool          `msg:"li,omitempty"`
 	Keys   []peering.Key `msg:"k,omitempty"`
-	// Put contains new and changed instances, each an encoded peering.Instance, and Remove the deleted ones. The receiver
-	// decodes one instance after the other: a message of empty ones would need a thousand times its size.
+	// Put contains new and changed instances, each an encoded peering.Instance, and Remove the deleted ones. The
+	// receiver decodes one instance after the other: a message of empty ones would need a thousand times its size.
 	Put    []msgp.Raw    `msg:"i,omitempty"`
 	Remove []peering.Key `msg:"r,omitempty"`
 	// Proxies is peering.ImportedService.Proxies.

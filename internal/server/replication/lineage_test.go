@@ -147,7 +147,8 @@ func TestRestoredPrimaryIsReplicated(t *testing.T) {
 		dc1.restoreSnapshot(ancestor)
 		dc2.wantInSyncWith(dc1)
 
-		// Each new cluster gets a snapshot of its predecessor, except for the last, which gets that of the first cluster.
+		// Each new cluster gets a snapshot of its predecessor, except for the last, which gets that of the first
+		// cluster.
 		for generation := range 3 {
 			snapshot := storetest.Dump(t, dc1.db)
 			if generation == 2 {

@@ -57,9 +57,9 @@ func (p *Progress) removeStatus(name string) {
 // case.
 const replicationWaitTimeout = 10 * time.Second
 
-// waitForReplicaCatchUp waits until the replicas have reached the table indexes that the primary datacenter has just sent.
-// Replication that is backing off after a failure is retried immediately. The wait stops early if it takes too long, or
-// if such a retry fails, too.
+// waitForReplicaCatchUp waits until the replicas have reached the table indexes that the primary datacenter has just
+// sent. Replication that is backing off after a failure is retried immediately. The wait stops early if it takes too
+// long, or if such a retry fails, too.
 func (p *Progress) waitForReplicaCatchUp(ctx context.Context, primaryIndexes map[string]store.Index) {
 	ctx, cancel := context.WithTimeout(ctx, replicationWaitTimeout)
 	defer cancel()

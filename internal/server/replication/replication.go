@@ -81,8 +81,8 @@ func (r *Replicator) LeaderTasks() (tasks []leader.Task) {
 
 func (r *Replicator) isSecondaryDatacenter() bool { return r.cfg.Primary != r.cfg.Datacenter }
 
-// requirePrimaryDatacenter fails unless this is the primary datacenter. Without it, two datacenters that each consider the other
-// the primary would send a request back and forth.
+// requirePrimaryDatacenter fails unless this is the primary datacenter. Without it, two datacenters that each consider
+// the other the primary would send a request back and forth.
 func (r *Replicator) requirePrimaryDatacenter() error {
 	if !r.isSecondaryDatacenter() {
 		return nil

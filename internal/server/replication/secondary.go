@@ -37,8 +37,8 @@ const (
 	// maxBatchBytes is the size in bytes of the rows of one log entry, and maxBatchRows their number.
 	maxBatchBytes = 256 << 10
 	maxBatchRows  = 1024
-	// maxKeysBytes is the size of the keys in one request. JSON escapes can make them six times as long, and a body may have
-	// 1 MiB.
+	// maxKeysBytes is the size of the keys in one request. JSON escapes can make them six times as long, and a body may
+	// have 1 MiB.
 	maxKeysBytes = 128 << 10
 )
 
@@ -83,8 +83,8 @@ type noBackoff struct{}
 func (noBackoff) Next() time.Duration { return 0 }
 func (noBackoff) Reset()              {}
 
-// backOffThenSync calls awaitAndReplicateChanges. After a failure it first backs off, or waits until the primary datacenter responds to
-// another request.
+// backOffThenSync calls awaitAndReplicateChanges. After a failure it first backs off, or waits until the primary
+// datacenter responds to another request.
 func (c *replicationTask) backOffThenSync(ctx context.Context, waitIndex uint64) (map[string]store.Index, uint64, error) {
 	if c.err != nil {
 		backoff.SleepUntilSignal(ctx, c.primaryResponded, api.ReplicationRetryDelay(c.err, c.retry.Next()))
@@ -133,8 +133,8 @@ func (c *replicationTask) awaitAndReplicateChanges(ctx context.Context, waitInde
 	return replicated, resp.Index, nil
 }
 
-// warnOnNotableDeletions logs the deletions among a table's changes if they are many, or most of the table. A leader's first
-// comparison logs all deletions: they may be state that this datacenter had before it became a secondary.
+// warnOnNotableDeletions logs the deletions among a table's changes if they are many, or most of the table. A leader's
+// first comparison logs all deletions: they may be state that this datacenter had before it became a secondary.
 func (c *replicationTask) warnOnNotableDeletions(t *listedTable, changed []endpoint.SharedRow) {
 	var keys []string
 	for _, r := range changed {

@@ -401,7 +401,7 @@ func NewRequest(r Request, key crypto.Signer) (string, error) {
 // PrematureCheckInterval is the interval at which holders of a leaf call IsPremature.
 const PrematureCheckInterval = 5 * time.Minute
 
-// IsPremature reports whether a certificate that is valid from notBefore must be replaced because it was signed while a clock
-// ran ahead. One that becomes valid within an hour is kept: if the signer's clock is still ahead, its successors would never
-// become valid.
+// IsPremature reports whether a certificate that is valid from notBefore must be replaced because it was signed while a
+// clock ran ahead. One that becomes valid within an hour is kept: if the signer's clock is still ahead, its successors
+// would never become valid.
 func IsPremature(notBefore, now time.Time) bool { return notBefore.Sub(now) > time.Hour }

@@ -114,8 +114,8 @@ func hashSecret(secret string) string {
 	return fmt.Sprintf("%x", sum[:16])
 }
 
-// getRow returns a row and adds the channel that is closed when it changes to ws, which may be nil. The row is nil if there is
-// none.
+// getRow returns a row and adds the channel that is closed when it changes to ws, which may be nil. The row is nil if
+// there is none.
 func getRow[Row any](ws store.WatchSet, tx *store.Txn, table, indexName, key string) (*Row, error) {
 	watch, row, err := tx.FirstWatch(table, indexName, key)
 	if err != nil {

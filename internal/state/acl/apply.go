@@ -459,7 +459,8 @@ func applyDeleteTokens(tx *store.WriteTxn, e *TokenDeletion) (any, error) {
 	return nil, nil
 }
 
-// applyAuthMethod applies an AuthMethodChange. It has no result. The tokens and rules of a deleted method are deleted, too.
+// applyAuthMethod applies an AuthMethodChange. It has no result. The tokens and rules of a deleted method are deleted,
+// too.
 func applyAuthMethod(tx *store.WriteTxn, c *AuthMethodChange) (any, error) {
 	m := c.Method
 	old, _, err := AuthMethodByName(nil, tx.Txn, m.Name)

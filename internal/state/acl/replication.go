@@ -119,9 +119,9 @@ func replicatedAuthMethods(ws store.WatchSet, tx *store.Txn) ([]ReplicatedRow, e
 	return all, nil
 }
 
-// applyReplicationKeepingLinks is like applyReplicationBatch, but keeps the links to policies and roles that it removes. A restore in
-// the primary datacenter may bring those back, and nothing would bring back the links of local tokens. Readers ignore
-// dangling links.
+// applyReplicationKeepingLinks is like applyReplicationBatch, but keeps the links to policies and roles that it
+// removes. A restore in the primary datacenter may bring those back, and nothing would bring back the links of local
+// tokens. Readers ignore dangling links.
 func applyReplicationKeepingLinks(tx *store.WriteTxn, c *ReplicationBatch) (any, error) {
 	var others []RemovedRow
 	for _, r := range c.Removed {

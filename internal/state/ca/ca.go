@@ -187,8 +187,8 @@ func applyPruneRoots(tx *store.WriteTxn, c *Prune) (any, error) {
 	return dropped, dropOrphanedIntermediates(tx)
 }
 
-// dropOrphanedIntermediates removes the active root's cross-signed certificates whose issuers are no longer stored. In a
-// secondary datacenter, the next AdoptRoots does this.
+// dropOrphanedIntermediates removes the active root's cross-signed certificates whose issuers are no longer stored. In
+// a secondary datacenter, the next AdoptRoots does this.
 func dropOrphanedIntermediates(tx *store.WriteTxn) error {
 	roots, _, err := Roots(nil, tx.Txn)
 	if err != nil {

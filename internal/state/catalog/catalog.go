@@ -168,8 +168,8 @@ func putNode(tx *store.WriteTxn, r *Registration) error {
 	return bumpWatchIndexesOnNode(tx, n.Node)
 }
 
-// checkNameAndRemoveRenamed makes n's name available. If n's ID is registered under another name, that row is deleted. If another
-// node has the name, the registration is rejected while that node is healthy.
+// checkNameAndRemoveRenamed makes n's name available. If n's ID is registered under another name, that row is deleted.
+// If another node has the name, the registration is rejected while that node is healthy.
 func checkNameAndRemoveRenamed(tx *store.WriteTxn, n, nameHolder *Node) error {
 	if nameHolder != nil && nameHolder.ID != "" && !strings.EqualFold(nameHolder.ID, n.ID) {
 		healthy, err := tx.First(TableChecks, store.IndexID, strings.ToLower(nameHolder.Node), api.SerfHealthCheckID)

@@ -7,10 +7,10 @@ import (
 	"github.com/ctl-sh/ctl/internal/state/store"
 )
 
-// DegradedCheck returns a copy of the stored check with the Status, Output and Since of report. It returns nil if report
-// changes nothing: if the node has no check with its CheckID, ServiceID and ServiceName, or if its status is not worse
-// than the stored one. The other fields of report are ignored. The check for a service's maintenance mode is
-// the only one that need not exist.
+// DegradedCheck returns a copy of the stored check with the Status, Output and Since of report. It returns nil if
+// report changes nothing: if the node has no check with its CheckID, ServiceID and ServiceName, or if its status is not
+// worse than the stored one. The other fields of report are ignored. The check for a service's maintenance mode is the
+// only one that need not exist.
 func DegradedCheck(tx *store.Txn, report *Check) (*Check, error) {
 	old, err := CheckByID(tx, report.Node, report.CheckID)
 	if old == nil && err == nil && report.CheckID == api.ServiceMaintenanceCheckPrefix+report.ServiceID {
@@ -28,7 +28,8 @@ func DegradedCheck(tx *store.Txn, report *Check) (*Check, error) {
 	return &c, nil
 }
 
-// newPassingMaintenanceCheck returns a passing maintenance check for the service of report, or nil if there is no such service.
+// newPassingMaintenanceCheck returns a passing maintenance check for the service of report, or nil if there is no such
+// service.
 func newPassingMaintenanceCheck(tx *store.Txn, report *Check) (*Check, error) {
 	s, err := ServiceByID(tx, report.Node, report.ServiceID)
 	if s == nil {

@@ -180,7 +180,8 @@ func (e *Effects) PutService(node string, s *Service) {
 	}
 }
 
-// DeleteService adds the effects of deleting the service instance with the ID of s or, without one, with its name as ID.
+// DeleteService adds the effects of deleting the service instance with the ID of s or, without one, with its name as
+// ID.
 func (e *Effects) DeleteService(node string, s *Service) {
 	if s.Service != "" {
 		e.addRequestedOwner(serviceOwner(s.Service))

@@ -19,8 +19,8 @@ func (r *Removed) objectKey() string {
 	return "c" + r.CheckID
 }
 
-// recordRemovalForAgent records a removal for the node's agent, and reports whether there is such an agent. A node that is
-// unknown to gossip and has no serfHealth check has none.
+// recordRemovalForAgent records a removal for the node's agent, and reports whether there is such an agent. A node that
+// is unknown to gossip and has no serfHealth check has none.
 func recordRemovalForAgent(tx *store.WriteTxn, r *Removal) (bool, error) {
 	health, err := CheckByID(tx.Txn, r.Node, api.SerfHealthCheckID)
 	if err != nil || health == nil && !r.Member || r.CheckID == api.SerfHealthCheckID {

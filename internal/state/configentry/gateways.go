@@ -9,7 +9,8 @@ import (
 	"github.com/ctl-sh/ctl/internal/state/configentry/apigateway"
 )
 
-// copyStatusFromStored copies the status of an API gateway or route, which clients cannot write, from the existing entry.
+// copyStatusFromStored copies the status of an API gateway or route, which clients cannot write, from the existing
+// entry.
 func copyStatusFromStored(e entry.Entry, old *Row) {
 	if old == nil {
 		return

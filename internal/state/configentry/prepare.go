@@ -85,8 +85,8 @@ func (c *validator) isProposedEntry(kind, name string) bool {
 	return kind == c.Kind && equalLowercased(name, c.Name)
 }
 
-// equalLowercased compares names as the store and ACL rules do. strings.EqualFold would also match names that they distinguish,
-// such as "s" and U+017F, so that a proposal could pass for another service's entry.
+// equalLowercased compares names as the store and ACL rules do. strings.EqualFold would also match names that they
+// distinguish, such as "s" and U+017F, so that a proposal could pass for another service's entry.
 func equalLowercased(a, b string) bool { return strings.ToLower(a) == strings.ToLower(b) } //nolint:staticcheck // see above
 
 // proposedState is the state after the proposal.
@@ -167,7 +167,8 @@ func (c *validator) checkNameUnusedByKind(otherKind string) error {
 	return failure.Newf(failure.Invalid, "cannot create a %q config entry with name %q, a %q config entry with that name already exists", c.Kind, c.Name, otherKind)
 }
 
-// checkPermissiveMTLS fails if the proposal lets proxies accept connections without TLS although the mesh does not permit it.
+// checkPermissiveMTLS fails if the proposal lets proxies accept connections without TLS although the mesh does not
+// permit it.
 func (c *validator) checkPermissiveMTLS(mode string, modeUnchanged bool) error {
 	if mode != "permissive" || modeUnchanged {
 		return nil

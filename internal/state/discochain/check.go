@@ -17,8 +17,8 @@ type Checker struct {
 type splitterSummary struct {
 	// protocol is shared by all its services.
 	protocol string
-	// splits is the number of splits of the node, and total that of all nodes. Nodes that are reached in several ways count
-	// several times.
+	// splits is the number of splits of the node, and total that of all nodes. Nodes that are reached in several ways
+	// count several times.
 	splits, total int
 }
 

@@ -21,8 +21,8 @@ const (
 // defaultConnectTimeout applies to services without a resolver that sets another one.
 const defaultConnectTimeout = entry.Duration(5 * time.Second)
 
-// maxSplits limits the splits of a chain. A splitter that leads to splitters contains the product of their splits, which
-// grows exponentially with their depth.
+// maxSplits limits the splits of a chain. A splitter that leads to splitters contains the product of their splits,
+// which grows exponentially with their depth.
 const maxSplits = 1 << 16
 
 // Source contains configuration entries. They do not change while a chain is compiled.
@@ -66,8 +66,8 @@ func Compile(src Source, r Request) (*Chain, error) {
 type options struct {
 	// resolverOnly disables routers and splitters.
 	resolverOnly bool
-	// checkOnly leaves out what is not needed to decide whether the chain is valid: the weights and headers of splits that come
-	// from another splitter, and the removal of unused nodes.
+	// checkOnly leaves out what is not needed to decide whether the chain is valid: the weights and headers of splits
+	// that come from another splitter, and the removal of unused nodes.
 	checkOnly bool
 	// splitterCache contains the splitters that a Checker has cached, by lower-case node key.
 	splitterCache map[string]splitterSummary
@@ -123,7 +123,8 @@ type compiler struct {
 	proxyDefaults *entry.ProxyDefaults
 	// customized reports whether overrides have an effect, as described at Overrides.
 	customized Overrides
-	// protocol is that of the first service with a router or resolver, without overrides. All others must have the same.
+	// protocol is that of the first service with a router or resolver, without overrides. All others must have the
+	// same.
 	protocol string
 	// names contains the first spelling of each service, by its name in lower case.
 	names map[string]string
@@ -260,8 +261,8 @@ func (c *compiler) removeUnreachable() {
 // key returns the key of a node in Chain.Nodes.
 func (n *Node) key() string { return n.Type + ":" + n.Name }
 
-// internServiceName returns the first spelling of service in the chain, so that each service has one name, or fallback if
-// service is empty.
+// internServiceName returns the first spelling of service in the chain, so that each service has one name, or fallback
+// if service is empty.
 func (c *compiler) internServiceName(service, fallback string) string {
 	if service == "" {
 		return fallback

@@ -415,8 +415,8 @@ func TestReferences(t *testing.T) {
 	}
 }
 
-// TestRecordedSettings compares the targets of services with settings, and of another datacenter, with those of a Consul
-// agent: the section "settings of the target service" of testdata/chains.txt.
+// TestRecordedSettings compares the targets of services with settings, and of another datacenter, with those of a
+// Consul agent: the section "settings of the target service" of testdata/chains.txt.
 func TestRecordedSettings(t *testing.T) {
 	const common = `"ConnectTimeout":"5s","ID":"b.default.default.dc1","Service":"b","Namespace":"default","Partition":"default","Datacenter":"dc1","Subset":{},"Name":"b.default.dc1.internal.TD",`
 	for _, c := range []struct{ defaults, datacenter, want string }{

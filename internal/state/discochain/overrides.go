@@ -11,7 +11,8 @@ import (
 // Overrides replaces settings of a chain for one downstream. Empty fields change nothing.
 type Overrides struct {
 	MeshGateway MeshGatewayConfig
-	// Protocol leaves out routers and splitters if exactly one of it and the chain's own protocol is HTTP, HTTP/2 or gRPC.
+	// Protocol leaves out routers and splitters if exactly one of it and the chain's own protocol is HTTP, HTTP/2 or
+	// gRPC.
 	Protocol       string
 	ConnectTimeout time.Duration
 }

@@ -97,7 +97,8 @@ func isEmptyResolver(e *entry.ServiceResolver) bool {
 		len(e.Failover) == 0 && e.LoadBalancer == nil
 }
 
-// checkExternalServiceResolver fails if the resolver of a service outside the mesh selects instances, which are unknown.
+// checkExternalServiceResolver fails if the resolver of a service outside the mesh selects instances, which are
+// unknown.
 func (c *compiler) checkExternalServiceResolver(service string, e *entry.ServiceResolver) error {
 	d := findEntry[entry.ServiceDefaults](c.src, entry.KindServiceDefaults, service)
 	if d == nil || d.ExternalSNI == "" {

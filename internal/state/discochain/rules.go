@@ -8,7 +8,8 @@ import (
 
 // Rule is a group of requests with their destinations.
 type Rule struct {
-	// Requests describes the requests, such as "GET /admin*"; "all" or "all others" for those that no other rule selects.
+	// Requests describes the requests, such as "GET /admin*"; "all" or "all others" for those that no other rule
+	// selects.
 	Requests string
 	Shares   []Share
 }

@@ -97,7 +97,8 @@ func GatewaysForService(ws store.WatchSet, tx *store.Txn, kind, service string) 
 	return names, r.index, nil
 }
 
-// exposesService reports whether the entry of a gateway names a service or has a wildcard for it. It reads no other services.
+// exposesService reports whether the entry of a gateway names a service or has a wildcard for it. It reads no other
+// services.
 func (r *reader) exposesService(row *configentry.Row, service string) (bool, error) {
 	named, wildcards := parseLinks(row)
 	if slices.ContainsFunc(named, func(l Link) bool { return strings.EqualFold(l.Service, service) }) {

@@ -217,7 +217,8 @@ func modelPath(path string, n entry.RequestNormalization) (string, bool) {
 	return path, true
 }
 
-// modelHeader reports whether a header with the values meets a condition. It turns all conditions into regular expressions.
+// modelHeader reports whether a header with the values meets a condition. It turns all conditions into regular
+// expressions.
 func modelHeader(m entry.HeaderMatch, values []string) bool {
 	if m.Present {
 		return (values != nil) != m.Invert

@@ -54,8 +54,8 @@ func NormalizePath(path string, n entry.RequestNormalization) (normal, problem s
 // escapedSlash decodes slashes and backslashes.
 var escapedSlash = strings.NewReplacer("%2f", "/", "%2F", "/", "%5c", `\`, "%5C", `\`)
 
-// decodeUnreserved decodes the characters that never need an encoding. Others keep theirs: a second decoding would find other
-// characters.
+// decodeUnreserved decodes the characters that never need an encoding. Others keep theirs: a second decoding would find
+// other characters.
 func decodeUnreserved(path string) string {
 	var b strings.Builder
 	for i := 0; i < len(path); i++ {
@@ -78,8 +78,8 @@ func isUnreserved(c byte) bool {
 // hexDigitValue returns the value of a hexadecimal digit, or -1.
 func hexDigitValue(c byte) int { return strings.IndexByte("0123456789abcdef", c|0x20) }
 
-// removeDotSegments removes the segments "." and "..", the latter with the segment before them. A path that ends in one keeps its
-// last slash.
+// removeDotSegments removes the segments "." and "..", the latter with the segment before them. A path that ends in one
+// keeps its last slash.
 func removeDotSegments(path string) string {
 	segments := strings.Split(path, "/")[1:]
 	kept := make([]string, 0, len(segments))

@@ -122,8 +122,8 @@ func (s *normalizedRequest) matchesPermission(p *entry.Permission) (bool, error)
 	return true, nil
 }
 
-// matchesHeader reports whether a request meets a condition about a header. A missing header meets no condition about its value, not
-// even an inverted one, as in Envoy.
+// matchesHeader reports whether a request meets a condition about a header. A missing header meets no condition about
+// its value, not even an inverted one, as in Envoy.
 func (s *normalizedRequest) matchesHeader(m *entry.HeaderMatch) (bool, error) {
 	value, present := s.header[toLowerASCII(m.Name)]
 	if m.Present {

@@ -84,7 +84,8 @@ func (e *Entry) currentVersion() *Version {
 	return &Version{ModifyIndex: e.ModifyIndex, Value: e.Value, Flags: e.Flags, Time: e.Time}
 }
 
-// appendAndTrimVersions returns versions with more appended, dropping the oldest ones that exceed the count and size limits.
+// appendAndTrimVersions returns versions with more appended, dropping the oldest ones that exceed the count and size
+// limits.
 func (k *retentionRow) appendAndTrimVersions(versions []*Version, more ...*Version) []*Version {
 	n := min(len(versions)+len(more), k.Keep.Versions)
 	list := make([]*Version, 0, n)
@@ -157,8 +158,8 @@ func recordDeletionInHistory(tx *store.WriteTxn, old *Entry, now int64) error {
 	return tx.Put(TableDeletedKeys, p)
 }
 
-// evictHistoryBatch deletes the history of the next few keys. Every write that finds the total history too large calls it, so
-// history that no write has renewed is evicted gradually.
+// evictHistoryBatch deletes the history of the next few keys. Every write that finds the total history too large calls
+// it, so history that no write has renewed is evicted gradually.
 func (k *retentionRow) evictHistoryBatch(tx *store.WriteTxn) error {
 	it, err := tx.LowerBound(TableEntries, store.IndexID, k.Next)
 	if err != nil {
@@ -245,7 +246,8 @@ func applyHistoryRetention(tx *store.WriteTxn, c *Retention) (any, error) {
 	return nil, tx.Put(TableRetention, k)
 }
 
-// applyPurgeHistory deletes the history of a key, which may itself be deleted. Its result is the number of deleted versions.
+// applyPurgeHistory deletes the history of a key, which may itself be deleted. Its result is the number of deleted
+// versions.
 func applyPurgeHistory(tx *store.WriteTxn, c *Purge) (any, error) {
 	e, err := getEntry(tx.Txn, c.Key)
 	if err != nil {

@@ -68,8 +68,8 @@ func Acquire(tx *store.WriteTxn, session, key string, value []byte, flags uint64
 	return LockOK, putEntryWithHistory(tx, old, e, now)
 }
 
-// lockIndexBeforeDeletion returns at least the LockIndex that a key had before it was deleted, so that lock indexes never repeat:
-// clients use them to reject writes from previous holders.
+// lockIndexBeforeDeletion returns at least the LockIndex that a key had before it was deleted, so that lock indexes
+// never repeat: clients use them to reject writes from previous holders.
 func lockIndexBeforeDeletion(tx *store.WriteTxn, key string) (uint64, error) {
 	row, err := tx.First(TableTombstones, store.IndexID, key)
 	if err != nil {

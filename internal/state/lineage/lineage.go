@@ -1,8 +1,8 @@
 // Package lineage stores, for each datacenter that this cluster replicates from, which cluster the replicas came from.
 //
-// A datacenter that lost its data comes back under the same name, but as a new cluster with a new ID. Replicating from it
-// would erase what may be the last copy of that data. A cluster's lineage is its ID and the IDs of the clusters from whose
-// snapshots its data descends, so two lineages that intersect belong to the same data.
+// A datacenter that lost its data comes back under the same name, but as a new cluster with a new ID. Replicating from
+// it would erase what may be the last copy of that data. A cluster's lineage is its ID and the IDs of the clusters from
+// whose snapshots its data descends, so two lineages that intersect belong to the same data.
 //
 // A pin describes the replicas, not the running cluster, and so a restore replaces it together with them. Package
 // lineageapi enforces the pins.

@@ -124,7 +124,8 @@ func LookupMeshEndpoints(ws store.WatchSet, tx *store.Txn, peer, service string)
 	return rows, res, nil
 }
 
-// Identity returns the datacenter and the trust domain of the cluster, as its certificates prove them, or "" if they are not known.
+// Identity returns the datacenter and the trust domain of the cluster, as its certificates prove them, or "" if they
+// are not known.
 func (c *Cluster) Identity() (datacenter, trustDomain string) {
 	const between = ".peering."
 	name := strings.TrimPrefix(c.ServerName, "server.")

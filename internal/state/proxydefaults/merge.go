@@ -79,8 +79,8 @@ func serviceDefaultsOrEmpty(source Source, service string) *entry.ServiceDefault
 }
 
 // Merge returns the effective settings of a proxy. registered is the JSON of the settings in its registration, and the
-// result has the same format. service is the service that the proxy represents; a gateway has its own name. Upstreams that
-// an earlier Merge has added are computed again.
+// result has the same format. service is the service that the proxy represents; a gateway has its own name. Upstreams
+// that an earlier Merge has added are computed again.
 func Merge(registered []byte, service string, source Source) ([]byte, error) {
 	var p proxySettings
 	if len(registered) > 0 {
@@ -158,8 +158,8 @@ func (d *defaults) mergeExpose(e *api.Expose) {
 	}
 }
 
-// mergeUpstreams returns the upstreams of a proxy with all settings. A transparent proxy also has those that only the entries
-// name, and "*" for all others.
+// mergeUpstreams returns the upstreams of a proxy with all settings. A transparent proxy also has those that only the
+// entries name, and "*" for all others.
 func (d *defaults) mergeUpstreams(p *proxySettings) (list []*upstream) {
 	named := map[string]bool{}
 	for _, u := range p.Upstreams {
@@ -223,8 +223,8 @@ func (d *defaults) upstreamProtocol(u *upstream) string {
 	return protocol
 }
 
-// upstreamDefaultsAndOverrides returns the settings in the downstream's service-defaults that apply to an upstream, the most
-// specific last.
+// upstreamDefaultsAndOverrides returns the settings in the downstream's service-defaults that apply to an upstream, the
+// most specific last.
 func (d *defaults) upstreamDefaultsAndOverrides(u *upstream) (list []*entry.Upstream) {
 	if d.service.UpstreamConfig == nil {
 		return nil

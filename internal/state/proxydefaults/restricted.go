@@ -48,8 +48,8 @@ func FindRestricted(document []byte, approved ...[]byte) (r Restricted) {
 	return r
 }
 
-// InheritedDocuments returns the JSON of the entries that Merge copies settings from, as approved documents for FindRestricted.
-// Agents register the merged settings in the catalog with the token of the service.
+// InheritedDocuments returns the JSON of the entries that Merge copies settings from, as approved documents for
+// FindRestricted. Agents register the merged settings in the catalog with the token of the service.
 func InheritedDocuments(service string, source Source) (documents [][]byte) {
 	d := defaultsFor(service, source)
 	for _, e := range []entry.Entry{d.proxy, d.service} {

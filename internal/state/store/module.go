@@ -10,7 +10,8 @@ import (
 )
 
 // Index orders the entries of the replicated log. It is an entry's position in the log until a backup is restored, and
-// higher from then on. CreateIndex and ModifyIndex of a row are the indexes of the entries that created it and changed it last.
+// higher from then on. CreateIndex and ModifyIndex of a row are the indexes of the entries that created it and changed
+// it last.
 type Index = uint64
 
 // Aliases, so that resource packages need not import the underlying packages.

@@ -30,12 +30,12 @@ const (
 	indexRestoredLog = "restored.log"
 )
 
-// maxRestoreIndex is the highest index that a restore may get. It leaves room for 2^51 writes below 2^53, above which JSON
-// clients that parse numbers as floats would round indexes.
+// maxRestoreIndex is the highest index that a restore may get. It leaves room for 2^51 writes below 2^53, above which
+// JSON clients that parse numbers as floats would round indexes.
 const maxRestoreIndex Index = 3 << 51
 
-// RestoreIndex returns the index of the last restore of a backup, or 0. Restored rows keep their lower indexes, so reads must
-// report at least this one.
+// RestoreIndex returns the index of the last restore of a backup, or 0. Restored rows keep their lower indexes, so
+// reads must report at least this one.
 func RestoreIndex(tx *Txn) Index { return MaxIndex(tx, indexRestored) }
 
 // restoreIndexOffset returns the difference between the index of an entry and its position in the log.
@@ -173,8 +173,8 @@ func (d *DB) decodeAndInsert(tx *Txn, table string, b []byte) error {
 	return nil
 }
 
-// activateStagedRestore makes the staged state the current one. position is the entry's log position. Rows keep their indexes;
-// table indexes are set to the restore index.
+// activateStagedRestore makes the staged state the current one. position is the entry's log position. Rows keep their
+// indexes; table indexes are set to the restore index.
 func (d *DB) activateStagedRestore(logPosition uint64, r *Replace) error {
 	cur := d.current.Load()
 	data := cur.data

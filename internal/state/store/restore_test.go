@@ -197,7 +197,8 @@ func TestRestoreEntriesInAnyOrder(t *testing.T) {
 	}
 }
 
-// TestIndexesIncreaseAcrossRestores writes to several clusters, restarts them, and restores their backups in each other.
+// TestIndexesIncreaseAcrossRestores writes to several clusters, restarts them, and restores their backups in each
+// other.
 func TestIndexesIncreaseAcrossRestores(t *testing.T) {
 	const jump = 1000
 	type cluster struct {

@@ -25,8 +25,8 @@ const (
 	frameEnd   byte = 'E' // the number of rows, as a uvarint
 )
 
-// maxFrameBytes limits the memory that a reader allocates for one row. Persist fails for a larger row, because Raft would
-// replace its log by a snapshot that no server can load.
+// maxFrameBytes limits the memory that a reader allocates for one row. Persist fails for a larger row, because Raft
+// would replace its log by a snapshot that no server can load.
 const maxFrameBytes = 256 << 20
 
 // Persist writes the state that tx reads. The same state gives the same bytes on every server. It can run

@@ -109,8 +109,9 @@ func (o *Op) apply(tx *store.WriteTxn, now int64) ([]Result, error) {
 	return o.applyWrite(tx, now)
 }
 
-// applyWithStrictCAS is apply with two Consul rules that the older command types did not enforce: delete-cas of a missing
-// node, service or check fails, and cas of a node compares the index of the node with that name, whatever its ID.
+// applyWithStrictCAS is apply with two Consul rules that the older command types did not enforce: delete-cas of a
+// missing node, service or check fails, and cas of a node compares the index of the node with that name, whatever its
+// ID.
 func (o *Op) applyWithStrictCAS(tx *store.WriteTxn, now int64) ([]Result, error) {
 	switch {
 	case o.WritesCatalog() && o.Verb == DeleteCAS:

@@ -19,8 +19,8 @@ type Assignment struct {
 	Services []string `msg:"s"`
 }
 
-// Replacement is the body of the log entry that replaces the manual addresses of a service. Services that have one of them
-// lose it.
+// Replacement is the body of the log entry that replaces the manual addresses of a service. Services that have one of
+// them lose it.
 type Replacement struct {
 	Service string   `msg:"s"`
 	Manual  []string `msg:"m"`

@@ -86,7 +86,8 @@ func List(ws store.WatchSet, tx *store.Txn) ([]*Row, query.Result, error) {
 	return rows, query.Result{Index: store.MaxIndex(tx, TableServices), Found: len(rows) > 0}, nil
 }
 
-// CanAssign reports whether the table can store a service with this name. Config entries can name services with longer ones.
+// CanAssign reports whether the table can store a service with this name. Config entries can name services with longer
+// ones.
 func CanAssign(service string) bool {
 	return service != "" && len(strings.ToLower(service)) <= store.MaxKeyBytes
 }

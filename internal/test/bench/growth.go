@@ -109,7 +109,8 @@ func (c Config) measureAtSize(ctx context.Context, p population, size int) ([]Me
 		m.Times = append(m.Times, time.Since(began))
 		return err
 	}
-	// The restarts are first, so that they replay the writes above. Each list is then the first of its process, and so not from a cache.
+	// The restarts are first, so that they replay the writes above. Each list is then the first of its process, and so
+	// not from a cache.
 	for range c.Trials {
 		a.procs[0].Kill()
 		restarted, took, err := timedStart(ctx, c.Kind, server.Spec)

@@ -55,8 +55,8 @@ func (a *agentSet) measureProfiledLoop(ctx context.Context, c Config, scenario, 
 	return m, err
 }
 
-// profileHeap writes a profile of the live heap of the first agent, if profiles are wanted. It causes a garbage collection, so it must
-// follow the measurement.
+// profileHeap writes a profile of the live heap of the first agent, if profiles are wanted. It causes a garbage
+// collection, so it must follow the measurement.
 func (a *agentSet) profileHeap(ctx context.Context, c Config, name string) error {
 	if c.Profiles == "" {
 		return nil

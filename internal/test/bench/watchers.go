@@ -202,7 +202,8 @@ func (w *watchLoad) currentIndex() (uint64, error) {
 	return c.Index(), err
 }
 
-// awaitAllBlocked waits until all queries have arrived, and the server no longer returns memory that it needed for their requests.
+// awaitAllBlocked waits until all queries have arrived, and the server no longer returns memory that it needed for
+// their requests.
 func (w *watchLoad) awaitAllBlocked(ctx context.Context, before serverStats) (serverStats, error) {
 	return w.pollStatsUntil(ctx, func(now, last serverStats) bool {
 		if w.agents.kind != Ctl { // the server has all queries when it has become idle

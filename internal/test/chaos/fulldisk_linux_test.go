@@ -37,9 +37,9 @@ func fillDisk(t *testing.T, path string) {
 	}
 }
 
-// TestIntegrationFullDisk fills the disk of a single server while it starts a new log file. The server must reject writes with
-// status 507 and serve reads, also after a restart, and accept writes again without a restart when the disk has free
-// space.
+// TestIntegrationFullDisk fills the disk of a single server while it starts a new log file. The server must reject
+// writes with status 507 and serve reads, also after a restart, and accept writes again without a restart when the disk
+// has free space.
 func TestIntegrationFullDisk(t *testing.T) {
 	testenv.RequireRoot(t)
 	dir := t.TempDir()

@@ -52,8 +52,8 @@ func TestIntegrationPowerCuts(t *testing.T) {
 	}
 }
 
-// TestIntegrationPowerCutsFindEarlyAcks proves that power cuts find a server that acknowledges a write before fsyncing it. The
-// servers may also notice the loss themselves; then they do not vote, and the cluster does not serve.
+// TestIntegrationPowerCutsFindEarlyAcks proves that power cuts find a server that acknowledges a write before fsyncing
+// it. The servers may also notice the loss themselves; then they do not vote, and the cluster does not serve.
 func TestIntegrationPowerCutsFindEarlyAcks(t *testing.T) {
 	report, err := runPowerCutTest(t, "failpoint", func(c *PowerCutConfig) {
 		c.Controls, c.Cuts, c.Seed, c.RecoverBound = 0, 6, 1, 20*time.Second

@@ -11,7 +11,8 @@ import (
 	"github.com/ctl-sh/ctl/internal/test/testenv"
 )
 
-// TestIntegrationSchedules is a short run of `make long schedules`: the same few schedules every time, with short delays.
+// TestIntegrationSchedules is a short run of `make long schedules`: the same few schedules every time, with short
+// delays.
 func TestIntegrationSchedules(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()

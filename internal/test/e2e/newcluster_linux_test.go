@@ -13,15 +13,15 @@ import (
 	"github.com/ctl-sh/ctl/internal/test/testenv"
 )
 
-// TestIntegrationNewCluster runs `ctl init` and the scripts that it writes on five hosts, each with its own network and file
-// system: see testdata/newcluster/test.sh.
+// TestIntegrationNewCluster runs `ctl init` and the scripts that it writes on five hosts, each with its own network and
+// file system: see testdata/newcluster/test.sh.
 func TestIntegrationNewCluster(t *testing.T) {
 	t.Parallel()
 	runOnNewCluster(t, "test.sh")
 }
 
-// TestIntegrationDisasterRecovery runs the guide for a lost majority on a cluster from `ctl init`, while clients use a client
-// agent: see testdata/newcluster/recover.sh.
+// TestIntegrationDisasterRecovery runs the guide for a lost majority on a cluster from `ctl init`, while clients use a
+// client agent: see testdata/newcluster/recover.sh.
 func TestIntegrationDisasterRecovery(t *testing.T) {
 	t.Parallel()
 	var guide strings.Builder

@@ -16,8 +16,8 @@ import (
 	"github.com/ctl-sh/ctl/internal/test/testenv"
 )
 
-// TestIntegrationTutorials runs the commands in the README and the tutorials verbatim, each page in a new directory, and compares
-// their output with the page. Long-running commands get their own terminal.
+// TestIntegrationTutorials runs the commands in the README and the tutorials verbatim, each page in a new directory,
+// and compares their output with the page. Long-running commands get their own terminal.
 func TestIntegrationTutorials(t *testing.T) {
 	t.Parallel()
 	binDir := binaryDir(t)
@@ -186,8 +186,8 @@ func outputMatchesPage(page, output string, beginning bool) bool {
 	return page == "" || page == output || beginning && strings.HasPrefix(output, page)
 }
 
-// TestIntegrationDemo checks what the pages do not show: a second demo reuses the first, and a demo leaves no processes or files
-// behind when it exits.
+// TestIntegrationDemo checks what the pages do not show: a second demo reuses the first, and a demo leaves no processes
+// or files behind when it exits.
 func TestIntegrationDemo(t *testing.T) {
 	t.Parallel()
 	binDir := binaryDir(t)

@@ -21,7 +21,8 @@ import (
 // query is an HTTP API read, with the response fields that are compared.
 type query struct {
 	path string
-	// fields are the compared fields of each row, with dots for nested ones. Without fields, the whole body is compared.
+	// fields are the compared fields of each row, with dots for nested ones. Without fields, the whole body is
+	// compared.
 	fields []string
 }
 
@@ -173,7 +174,8 @@ func (f *federation) startWatcher(s *Server, source *datacenter, path string, wa
 		stop:   func() { cancel(); running.Wait() },
 	}
 	if s.Slot == clientSlot {
-		// A restart of applications does not restart the agent, whose cache may still have an index of the lost cluster.
+		// A restart of applications does not restart the agent, whose cache may still have an index of the lost
+		// cluster.
 		w.rebuilds = max(source.rebuilds.Load()-1, 0)
 	} else {
 		w.rebuilds = source.rebuilds.Load()

@@ -182,7 +182,8 @@ func (f *federation) saveSnapshot(dc *datacenter) snapshot {
 	return s
 }
 
-// restoreSnapshot restores a snapshot, and checks the data and the indexes that the servers return immediately afterwards.
+// restoreSnapshot restores a snapshot, and checks the data and the indexes that the servers return immediately
+// afterwards.
 func (f *federation) restoreSnapshot(dc *datacenter, s snapshot) {
 	f.record.logf("%s: restore snapshot %d", dc.name, slices.Index(dc.snapshots, s))
 	dc.floor = dc.highestIndex()
@@ -200,8 +201,8 @@ func (f *federation) restoreSnapshot(dc *datacenter, s snapshot) {
 	}
 }
 
-// rebuildDatacenter kills all servers of a datacenter and starts empty ones at their addresses. Depending on variant, they keep
-// their names and node IDs as in the recovery guide, neither, or only their names.
+// rebuildDatacenter kills all servers of a datacenter and starts empty ones at their addresses. Depending on variant,
+// they keep their names and node IDs as in the recovery guide, neither, or only their names.
 func (f *federation) rebuildDatacenter(dc *datacenter, variant int) {
 	f.abortOnError(dc.cluster.Kill(dc.servers...))
 	dc.rebuilds.Add(1)
@@ -222,8 +223,8 @@ func (f *federation) rebuildDatacenter(dc *datacenter, variant int) {
 	f.record.logf("%s: rebuilt", dc.name)
 }
 
-// continueWithoutRestore does what an operator without a snapshot does: configure the new cluster, give its agents their
-// tokens, and restart its applications.
+// continueWithoutRestore does what an operator without a snapshot does: configure the new cluster, give its agents
+// their tokens, and restart its applications.
 func (f *federation) continueWithoutRestore(dc *datacenter) {
 	f.record.logf("%s: continue without a restore", dc.name)
 	f.unrelated = true

@@ -40,9 +40,9 @@ const (
 // maxBatchBytes is what a log entry with several items must stay below.
 const maxBatchBytes = 1<<20 + 128<<10
 
-// TestBatchesAtTheLimits makes the leader batch items whose keys and values are at their limits, or of random sizes below
-// them. Each batch must make progress and be bounded in bytes, and the log on disk must be readable after a restart.
-// Packages replication and peeringapi test the batches that need a second cluster.
+// TestBatchesAtTheLimits makes the leader batch items whose keys and values are at their limits, or of random sizes
+// below them. Each batch must make progress and be bounded in bytes, and the log on disk must be readable after a
+// restart. Packages replication and peeringapi test the batches that need a second cluster.
 func TestBatchesAtTheLimits(t *testing.T) {
 	for _, c := range []struct {
 		name     string

@@ -22,8 +22,8 @@ func Play(t *testing.T, s schedule.Schedule, dir, logLevel string) schedule.Repo
 	})
 }
 
-// recoveryDate is the fake time at which a recovery starts. Restores derive an index from the clock, which must therefore
-// be later than the year 2000 at which synctest starts.
+// recoveryDate is the fake time at which a recovery starts. Restores derive an index from the clock, which must
+// therefore be later than the year 2000 at which synctest starts.
 var recoveryDate = time.Date(2030, time.January, 1, 0, 0, 0, 0, time.UTC)
 
 // PlayRecovery is like Play, for a schedule of restores and rebuilt clusters.

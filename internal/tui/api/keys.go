@@ -92,7 +92,8 @@ func withCompletedSteps(err error, done, total int) error {
 	return fmt.Errorf("%w%s", err, suffix)
 }
 
-// deleteTreeIfCountMatches deletes all keys with a prefix, provided their count still matches the one the operator confirmed.
+// deleteTreeIfCountMatches deletes all keys with a prefix, provided their count still matches the one the operator
+// confirmed.
 func (c *Client) deleteTreeIfCountMatches(ctx context.Context, a source.DeleteTree) (string, error) {
 	if a.Prefix == "" {
 		return "", &source.Problem{Kind: source.Rejected, Text: "an empty prefix selects all keys", Hint: "to delete all keys, use `ctl kv delete -recurse`", At: c.Now()}

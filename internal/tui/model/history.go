@@ -81,8 +81,8 @@ func (s *eventsSection) loadServerHistory(ctx context.Context, a *poll.Agent) (d
 // historyOverlap is added to the time since the last known change to allow for clock skew.
 const historyOverlap = 10 * time.Second
 
-// readServiceNamesByInstance returns the service name of each instance on nodes, by node and instance ID. Nodes that cannot be
-// read are omitted.
+// readServiceNamesByInstance returns the service name of each instance on nodes, by node and instance ID. Nodes that
+// cannot be read are omitted.
 func readServiceNamesByInstance(ctx context.Context, a *poll.Agent, nodes []string) map[string]map[string]string {
 	all := map[string]map[string]string{}
 	for _, name := range nodes {
@@ -101,8 +101,8 @@ func readServiceNamesByInstance(ctx context.Context, a *poll.Agent, nodes []stri
 // maxDerivedRows is the maximum number of rows kept for derived states.
 const maxDerivedRows = 4000
 
-// recordingFromServerHistory returns a recording of the period before state. It does not need the lock, and takes ownership of
-// state.
+// recordingFromServerHistory returns a recording of the period before state. It does not need the lock, and takes
+// ownership of state.
 func (s *eventsSection) recordingFromServerHistory(h *clusterHistory, state *source.State, instances map[string]map[string]string) *undolog.Recording {
 	if c := &state.Cluster; c.LeaderName != "" && !c.Elected {
 		c.LeaderSince, c.Elected = h.LeaderSince(c.LeaderName)

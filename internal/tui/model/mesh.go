@@ -73,8 +73,9 @@ func (s *meshLoader) Readers(a *poll.Agent, in source.Interest) map[string]func(
 	return all
 }
 
-// pollDefaultIntention reads the action for traffic that matches no intention. It does so when intentions change, because
-// a wildcard intention overrides the default, and periodically, because agents do not report configuration changes.
+// pollDefaultIntention reads the action for traffic that matches no intention. It does so when intentions change,
+// because a wildcard intention overrides the default, and periodically, because agents do not report configuration
+// changes.
 func (s *meshLoader) pollDefaultIntention(ctx context.Context, a *poll.Agent) {
 	timer := time.NewTimer(0)
 	defer timer.Stop()

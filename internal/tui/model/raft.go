@@ -99,8 +99,8 @@ func (s *Raft) pollRaft(ctx context.Context, a *poll.Agent, interval time.Durati
 	}
 }
 
-// staleReadParams returns the query parameters for a read that any server can serve. Without a leader, other reads block for
-// seconds.
+// staleReadParams returns the query parameters for a read that any server can serve. Without a leader, other reads
+// block for seconds.
 func staleReadParams() url.Values { return url.Values{"stale": {""}} }
 
 func (s *Raft) buildState(st, _ *source.State) {
@@ -110,8 +110,8 @@ func (s *Raft) buildState(st, _ *source.State) {
 
 func (s *Raft) finishHistoricalState(*source.State) {}
 
-// readRaftServers reads the Raft configuration from any server, which queries the others for their log indexes. responders
-// is the number of servers that reported one last time.
+// readRaftServers reads the Raft configuration from any server, which queries the others for their log indexes.
+// responders is the number of servers that reported one last time.
 func readRaftServers(ctx context.Context, a *poll.Agent, responders *int) ([]*health.Server, time.Duration, error) {
 	for before := *responders; ; before = 0 {
 		var raft struct{ Servers []*health.Server }

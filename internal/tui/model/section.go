@@ -106,7 +106,8 @@ func (p *sectionBase) markReady(stale bool) (initialLoad bool) {
 	return initialLoad
 }
 
-// lastReadSucceeded reports whether the last read since the section became visible and the connection was established succeeded.
+// lastReadSucceeded reports whether the last read since the section became visible and the connection was established
+// succeeded.
 func (p *sectionBase) lastReadSucceeded() bool {
 	return p.readSinceVisible && p.readSinceConnect && p.status.Phase == source.Ready
 }

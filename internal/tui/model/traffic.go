@@ -27,8 +27,8 @@ func (s *trafficSection) readers(a *poll.Agent, _ source.Interest) []readLoop {
 	return []readLoop{{"traffic", func(ctx context.Context) { s.sampleRaftRates(ctx, a) }}}
 }
 
-// sampleRaftRates adds one sample per second. Only the first triggers a notification, because the dashboard redraws every
-// second anyway.
+// sampleRaftRates adds one sample per second. Only the first triggers a notification, because the dashboard redraws
+// every second anyway.
 func (s *trafficSection) sampleRaftRates(ctx context.Context, a *poll.Agent) {
 	var last uint64
 	var elections int

@@ -54,8 +54,8 @@ func (p *nodesPage) WatchTarget() page.WatchTarget {
 	return page.WatchTarget{Node: p.Table.SelectedID()}
 }
 
-// nodeFailureReason returns a node's maintenance reason, or its worst check's reason. If the node itself is healthy, the
-// number of failing services comes first.
+// nodeFailureReason returns a node's maintenance reason, or its worst check's reason. If the node itself is healthy,
+// the number of failing services comes first.
 func nodeFailureReason(n *source.Node) string {
 	if n.Maintenance {
 		return n.MaintenanceReason

@@ -146,9 +146,9 @@ func (p *overviewPage) Update(env *page.Env) {
 	}
 }
 
-// failingAndMaintenanceChecks returns the failing checks and the maintenance checks. Services without a healthy instance come first,
-// then other services, then nodes, then warnings. Checks that fail during maintenance are omitted. A check that has
-// just recovered keeps its place, so that a flapping check does not move the selection.
+// failingAndMaintenanceChecks returns the failing checks and the maintenance checks. Services without a healthy
+// instance come first, then other services, then nodes, then warnings. Checks that fail during maintenance are omitted.
+// A check that has just recovered keeps its place, so that a flapping check does not move the selection.
 func failingAndMaintenanceChecks(s *source.State, now time.Time) (rows, maintenance []*source.Check) {
 	shown := make(map[string]bool, len(s.Services.Down)) // services without a healthy instance, and whether they have a row
 	for _, name := range s.Services.Down {
@@ -219,8 +219,8 @@ func (p *overviewPage) Data(env *page.Env) any {
 		s.Problems.Rows}
 }
 
-// leaderDurationLabel returns the label for the leadership duration. A leader elected before the dashboard started has led
-// for longer than observed.
+// leaderDurationLabel returns the label for the leadership duration. A leader elected before the dashboard started has
+// led for longer than observed.
 func leaderDurationLabel(c *source.Cluster) string {
 	if !c.Elected {
 		return "seen for"

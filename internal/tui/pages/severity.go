@@ -35,8 +35,8 @@ func sortWorstFirst[T any](rows []*T, rank func(*T) int) []*T {
 	return out
 }
 
-// failingSinceColumn returns a column that shows how long an object's worst check has been failing. now is the time for which
-// it is drawn.
+// failingSinceColumn returns a column that shows how long an object's worst check has been failing. now is the time for
+// which it is drawn.
 func failingSinceColumn[T any](now *time.Time, worst func(*T) *source.Check) ui.Column[T] {
 	return ui.Column[T]{Title: "Since", Drop: 2,
 		Cell: func(r *T) ui.Cell {

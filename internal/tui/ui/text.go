@@ -28,8 +28,8 @@ func Width(s string) int {
 	return ansi.StringWidth(s)
 }
 
-// fastPathWidth returns the number of cells in s if it consists of ASCII characters, color sequences and the dashboard's
-// symbols. Almost all lines do, and their width is needed for each frame.
+// fastPathWidth returns the number of cells in s if it consists of ASCII characters, color sequences and the
+// dashboard's symbols. Almost all lines do, and their width is needed for each frame.
 func fastPathWidth(s string) (w int, ok bool) {
 	for i := 0; i < len(s); {
 		switch c := s[i]; {

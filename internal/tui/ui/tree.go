@@ -74,8 +74,8 @@ func (t *Tree) rebuildLines() {
 	t.saveSelectedParent()
 }
 
-// moveSelectionOffNote moves the selection from a note to the next node in the direction of movement, or back to the previous
-// selection if there is none. That node may not be visible while its parent is loading.
+// moveSelectionOffNote moves the selection from a note to the next node in the direction of movement, or back to the
+// previous selection if there is none. That node may not be visible while its parent is loading.
 func (t *Tree) moveSelectionOffNote(before cursor) {
 	step := 1
 	if t.cur.line < before.line {

@@ -240,7 +240,8 @@ func (p *Log) RecordingFromChanges(last *source.State, since time.Time, changes 
 // Since returns the time of the earliest state.
 func (r *Recording) Since() time.Time { return r.since }
 
-// withEventsAndRetention returns a copy of the recording with the given events, and without states that are too old at now.
+// withEventsAndRetention returns a copy of the recording with the given events, and without states that are too old at
+// now.
 func (r *Recording) withEventsAndRetention(events source.Recent, now time.Time) *Recording {
 	state, rec := *r.state, *r
 	state.Recent, rec.state = events, &state

@@ -42,9 +42,9 @@ func memberHTTPAddress(m *source.Member, configured *url.URL) string {
 	return configured.Scheme + "://" + net.JoinHostPort(m.Address, configured.Port())
 }
 
-// pollTrustedFallbackHosts polls the hosts in the Raft configuration until ctx is canceled. With a token, only they can be
-// fallbacks: any client host can claim in gossip to be a server. Without HTTPS none can, because any user on a server's
-// host could listen on the port.
+// pollTrustedFallbackHosts polls the hosts in the Raft configuration until ctx is canceled. With a token, only they can
+// be fallbacks: any client host can claim in gossip to be a server. Without HTTPS none can, because any user on a
+// server's host could listen on the port.
 func (s *Watcher) pollTrustedFallbackHosts(ctx context.Context, ep api.Endpoint) {
 	if s.cfg.TokenSource == "" || s.cfg.MemberEndpoint == nil || !strings.HasPrefix(s.cfg.Endpoints[0].URL, "https://") {
 		return
@@ -99,8 +99,8 @@ func (s *Watcher) fallbackCandidates(round int) []fallbackMember {
 	return all
 }
 
-// runFallbackConnection uses another member until the connection is lost or a configured agent responds again. It returns
-// false if no member responds.
+// runFallbackConnection uses another member until the connection is lost or a configured agent responds again. It
+// returns false if no member responds.
 func (s *Watcher) runFallbackConnection(ctx context.Context, round int) (connected bool) {
 	for _, m := range s.fallbackCandidates(round) {
 		if ctx.Err() != nil {

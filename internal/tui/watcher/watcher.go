@@ -90,8 +90,8 @@ func (s *Watcher) updateModel(change func(m *model.Model)) {
 	})
 }
 
-// updateModelAndMaybeSignal runs change under the lock and signals if it returns true. change returns false if the changed data is
-// not visible; that data is then drawn with the next change.
+// updateModelAndMaybeSignal runs change under the lock and signals if it returns true. change returns false if the
+// changed data is not visible; that data is then drawn with the next change.
 func (s *Watcher) updateModelAndMaybeSignal(change func() (notify bool)) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -20,8 +20,8 @@ func LogEntryLimit() Limit { return Limit{Items: 1024, Bytes: 1 << 20} }
 // queue and learn their size only then: their batch exceeds Bytes by at most its last item.
 func (l Limit) Reached(items, bytes int) bool { return items >= l.Items || bytes >= l.Bytes }
 
-// First returns the longest prefix of items that is within the limit, or else the first item alone. size returns the bytes
-// of an item.
+// First returns the longest prefix of items that is within the limit, or else the first item alone. size returns the
+// bytes of an item.
 func First[T any](l Limit, items []T, size func(T) int) []T {
 	bytes := 0
 	for n, item := range items {

@@ -8,8 +8,8 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/batch"
 )
 
-// TestSplit checks that batches contain all items in order, are never empty, exceed the limit only with a single item, and
-// have no room for the next one.
+// TestSplit checks that batches contain all items in order, are never empty, exceed the limit only with a single item,
+// and have no room for the next one.
 func TestSplit(t *testing.T) {
 	r := rand.New(rand.NewPCG(1, 2))
 	for range 2000 {

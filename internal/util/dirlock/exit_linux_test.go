@@ -18,7 +18,8 @@ func TestMain(m *testing.M) {
 	os.Exit(m.Run())
 }
 
-// holdLockForever locks a directory and a port, prints the port, and waits. The system needs some time to free its memory.
+// holdLockForever locks a directory and a port, prints the port, and waits. The system needs some time to free its
+// memory.
 func holdLockForever(dir string) {
 	_, err := Acquire(dir)
 	if err != nil {

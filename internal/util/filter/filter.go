@@ -43,8 +43,8 @@ func Compile[Row any](expression string) (*Filter[Row], error) {
 	return &Filter[Row]{match: match}, nil
 }
 
-// CompileForTypeOf is like Compile for rows whose type is known only at run time: that of example, a pointer to a struct. The
-// returned function takes such pointers.
+// CompileForTypeOf is like Compile for rows whose type is known only at run time: that of example, a pointer to a
+// struct. The returned function takes such pointers.
 func CompileForTypeOf(example any, expression string) (match func(row any) bool, err error) {
 	if expression == "" {
 		return func(any) bool { return true }, nil

@@ -11,8 +11,8 @@ import (
 	"testing"
 )
 
-// TestSlowLines writes to a pipe that is not read: no call may wait, each missing line is counted, and the log has a report but not
-// for every line.
+// TestSlowLines writes to a pipe that is not read: no call may wait, each missing line is counted, and the log has a
+// report but not for every line.
 func TestSlowLines(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "pipe")
 	if err := syscall.Mkfifo(path, 0o600); err != nil {

@@ -82,7 +82,8 @@ func (p *ALPNMux) Run(ctx context.Context, ready func()) error {
 	}
 }
 
-// selectListenerByALPN reads the ClientHello and returns the matching listener, with a connection that replays the message.
+// selectListenerByALPN reads the ClientHello and returns the matching listener, with a connection that replays the
+// message.
 func (p *ALPNMux) selectListenerByALPN(ctx context.Context, conn net.Conn) (*muxListener, net.Conn) {
 	stop := context.AfterFunc(ctx, func() { _ = conn.SetReadDeadline(time.Unix(1, 0)) })
 	defer stop()

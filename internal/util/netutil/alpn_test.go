@@ -27,7 +27,8 @@ func startALPNMux(t *testing.T) (p *ALPNMux, ln net.Listener, cancel context.Can
 	return p, ln, cancel, result
 }
 
-// TestConnectionsReachTheirProtocol checks that both listeners receive the handshakes of their clients, from the first byte on.
+// TestConnectionsReachTheirProtocol checks that both listeners receive the handshakes of their clients, from the first
+// byte on.
 func TestConnectionsReachTheirProtocol(t *testing.T) {
 	p, ln, cancel, done := startALPNMux(t)
 	for _, c := range []struct {

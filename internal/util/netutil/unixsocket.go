@@ -7,8 +7,8 @@ import (
 	"os"
 )
 
-// ListenUnix listens for connections at path, in an existing directory. It replaces the socket of a process that was killed, and fails
-// for any other existing file. Errors contain path.
+// ListenUnix listens for connections at path, in an existing directory. It replaces the socket of a process that was
+// killed, and fails for any other existing file. Errors contain path.
 //
 // Two processes that start at the same time with the same path are not protected from each other.
 func ListenUnix(path string) (net.Listener, error) {

@@ -55,8 +55,8 @@ func WriteBytes(name string, content []byte) error {
 // maxLinks is the length of the longest chain of symbolic links, as on Linux.
 const maxLinks = 40
 
-// resolveRegularFilePath resolves symbolic links and returns the path of the regular file that name is or would create, or ""
-// if name is something else.
+// resolveRegularFilePath resolves symbolic links and returns the path of the regular file that name is or would create,
+// or "" if name is something else.
 func resolveRegularFilePath(name string) (string, error) {
 	// The kernel follows the links first, because it rejects those that another user has planted in a shared directory.
 	if info, err := os.Stat(name); err == nil && !info.Mode().IsRegular() {

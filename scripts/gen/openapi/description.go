@@ -14,10 +14,11 @@ type description struct {
 	sections []*section
 	// wildcards maps path parameter names to their descriptions.
 	wildcards map[string]string
-	// names contains the names of Go types in the document, and shapes the types that describe the JSON of other types and
-	// fields.
+	// names contains the names of Go types in the document, and shapes the types that describe the JSON of other types
+	// and fields.
 	names, shapes map[string]string
-	// comments contains the descriptions of types that replace the comments in the code, by their names in the document.
+	// comments contains the descriptions of types that replace the comments in the code, by their names in the
+	// document.
 	comments map[string]string
 }
 

@@ -2,8 +2,8 @@
 //
 //	go run ./scripts/gen/openapi API PERMISSIONS OUTPUT
 //
-// API is api.txt, which explains its own format, and PERMISSIONS lists the ACL permissions that each route requires. The
-// command fails if an agent route has no operation in API, or if an operation has no route.
+// API is api.txt, which explains its own format, and PERMISSIONS lists the ACL permissions that each route requires.
+// The command fails if an agent route has no operation in API, or if an operation has no route.
 package main
 
 import (

@@ -87,7 +87,8 @@ func (t *packageIndex) lookupType(name string) (types.Type, error) {
 	return object.Type(), nil
 }
 
-// typeCheckPackage determines the types of a package from its source, because the compiler's data lacks unexported ones.
+// typeCheckPackage determines the types of a package from its source, because the compiler's data lacks unexported
+// ones.
 func (t *packageIndex) typeCheckPackage(path string) (*types.Package, error) {
 	if p := t.checked[path]; p != nil {
 		return p, nil

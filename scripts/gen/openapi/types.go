@@ -14,8 +14,8 @@ import (
 	"github.com/ctl-sh/ctl/internal/api/entry"
 )
 
-// schema describes a JSON value. Requests and responses with the same Go type share it: members that are always present in
-// responses need not be in requests.
+// schema describes a JSON value. Requests and responses with the same Go type share it: members that are always present
+// in responses need not be in requests.
 type schema struct {
 	basic   object // of a value that is no object, list or reference
 	ref     string // name of a component
@@ -157,8 +157,8 @@ func (s *typeSet) schemaForType(t types.Type, owner string) (*schema, error) {
 	return nil, fmt.Errorf("%s: %s has no JSON", owner, t)
 }
 
-// elementSchema returns the schema of the elements of a list or map. Pointers in fields are never nil; only the types in api.txt
-// have elements that can be null.
+// elementSchema returns the schema of the elements of a list or map. Pointers in fields are never nil; only the types
+// in api.txt have elements that can be null.
 func (s *typeSet) elementSchema(t types.Type, owner string) (*schema, error) {
 	if p, ok := t.(*types.Pointer); ok && owner != "" {
 		t = p.Elem()
@@ -231,7 +231,8 @@ func (s *typeSet) namedTypeSchema(t *types.Named, owner string) (*schema, error)
 	return s.registerStructComponent(t, "")
 }
 
-// registerStructComponent returns a reference to a component with the fields of a type. kind is the value of its member Kind, or "".
+// registerStructComponent returns a reference to a component with the fields of a type. kind is the value of its member
+// Kind, or "".
 func (s *typeSet) registerStructComponent(t *types.Named, kind string) (*schema, error) {
 	goType := typeName(t)
 	name := s.names[goType]
@@ -322,8 +323,8 @@ func (s *typeSet) configEntrySchema() (*schema, error) {
 	return s.registerComponent(name, goType, all, kinds), nil
 }
 
-// registerComponent returns a reference to a component with a schema, and adds the component if it is new. uses contains the names of the
-// components to which the schema refers.
+// registerComponent returns a reference to a component with a schema, and adds the component if it is new. uses
+// contains the names of the components to which the schema refers.
 func (s *typeSet) registerComponent(name, goType string, x *schema, uses []string) *schema {
 	if s.components[name] == nil {
 		s.components[name] = &component{goType: goType, doc: s.description.comments[name], schema: x, uses: uses}

@@ -5,8 +5,8 @@
 //
 //	go run -C scripts/tools ./webui -tests | node --input-type=module -
 //
-// With -serve it builds for each load of the page, and sends requests of the page to an agent. With -tests it prints all tests
-// as a script that runs them.
+// With -serve it builds for each load of the page, and sends requests of the page to an agent. With -tests it prints
+// all tests as a script that runs them.
 package main
 
 import (

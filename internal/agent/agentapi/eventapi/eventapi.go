@@ -176,7 +176,8 @@ func compileFilters(e *Event) (f filters, err error) {
 	return f, nil
 }
 
-// matchesNodeAndServices reports whether the node matches and, if there is a service filter, one of its services does too.
+// matchesNodeAndServices reports whether the node matches and, if there is a service filter, one of its services does
+// too.
 func (f *filters) matchesNodeAndServices(node string, services func() []Service) bool {
 	if f.node != nil && !f.node.MatchString(node) {
 		return false

@@ -319,8 +319,8 @@ func (a *API) handleListChecks(ctx context.Context, r *httpapi.Request) (*httpap
 	return &httpapi.Response{Body: body}, nil
 }
 
-// handleListUnsyncableRegistrations lists the registrations whose changes do not reach the catalog. agent:read shows all of them, as it does in
-// the agent's log.
+// handleListUnsyncableRegistrations lists the registrations whose changes do not reach the catalog. agent:read shows
+// all of them, as it does in the agent's log.
 func (a *API) handleListUnsyncableRegistrations(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
 	auth, err := a.Authz.Resolve(ctx, r.Options.Token)
 	if err != nil {

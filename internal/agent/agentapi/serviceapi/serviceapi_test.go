@@ -260,7 +260,8 @@ func TestHealthResponses(t *testing.T) {
 	}
 }
 
-// TestExposedChecks reads the paths that a proxy must forward for the checks of its service, which are not part of its registration.
+// TestExposedChecks reads the paths that a proxy must forward for the checks of its service, which are not part of its
+// registration.
 func TestExposedChecks(t *testing.T) {
 	f := newFixture(t).startServer(t)
 	f.do("PUT", "/v1/agent/service/register", `{"Name":"web","Port":80,"Connect":{"SidecarService":{"Proxy":{"Expose":{"Checks":true,"Paths":[{"Path":"/a"}]}}}}}`)

@@ -138,8 +138,8 @@ func (j *Journal) applyFrame(f frame, off int64, values map[string][]byte) {
 	j.indexRecords(f.records, off+frameHeaderSize)
 }
 
-// findNextValidFrame returns the offset of the next valid frame after from, or the end, and the highest synced offset in the
-// frames from there on.
+// findNextValidFrame returns the offset of the next valid frame after from, or the end, and the highest synced offset
+// in the frames from there on.
 func findNextValidFrame(b []byte, from int64) (next, maxSyncedOffset int64) {
 	next = int64(len(b))
 	for off := from + 1; off < int64(len(b)); {

@@ -183,8 +183,8 @@ func (i *aclRollout) ensureManagementToken(ctx context.Context) error {
 	return i.change.Record(i.tokenFile, "The first token may do everything. Its secret is in %s%s.", i.tokenFile, hint)
 }
 
-// managementTokenFileName returns the file name for a cluster's bootstrap token. The cluster ID comes from the agent, so it is
-// escaped to prevent path traversal: the file is both read and written.
+// managementTokenFileName returns the file name for a cluster's bootstrap token. The cluster ID comes from the agent,
+// so it is escaped to prevent path traversal: the file is both read and written.
 func managementTokenFileName(clusterID string) string {
 	return "management-" + url.QueryEscape(clusterID[:min(8, len(clusterID))]) + ".token"
 }
@@ -195,8 +195,8 @@ func (i *aclRollout) hasManagementToken(ctx context.Context) bool {
 	return err == nil && slices.ContainsFunc(self.Policies, func(l *consulapi.ACLLink) bool { return l.Name == "global-management" })
 }
 
-// saveTokenFileInCLIContext points the current context at the new token file, unless the context already has a token. It
-// returns the name of the updated context, or "".
+// saveTokenFileInCLIContext points the current context at the new token file, unless the context already has a token.
+// It returns the name of the updated context, or "".
 func (i *aclRollout) saveTokenFileInCLIContext() (string, error) {
 	_, name := i.conn.Context()
 	file, path, err := i.f.Contexts()

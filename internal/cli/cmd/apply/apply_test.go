@@ -14,7 +14,8 @@ import (
 
 type responses = map[string]clitest.Response
 
-// labelRecordsResponse returns the response to the request for the records of labels, each with keys that were applied with the label.
+// labelRecordsResponse returns the response to the request for the records of labels, each with keys that were applied
+// with the label.
 func labelRecordsResponse(labels map[string]string) clitest.Response {
 	var found []string
 	for _, label := range slices.Sorted(maps.Keys(labels)) {
@@ -135,8 +136,8 @@ func TestApply(t *testing.T) {
 	})
 }
 
-// TestLabelOfForeignObjects applies a key that another client creates at the same time. It must not get the label, because a
-// later -prune would delete it.
+// TestLabelOfForeignObjects applies a key that another client creates at the same time. It must not get the label,
+// because a later -prune would delete it.
 func TestLabelOfForeignObjects(t *testing.T) {
 	t.Parallel()
 	agent := clitest.NewAgent(t, responses{

@@ -40,12 +40,12 @@ func toDifferences(changes []manifest.Change) []difference {
 	return list
 }
 
-// secretFieldPattern matches the fields with secrets in the canonical form of a spec. Quotes in values are escaped, so that a match is
-// always a field.
+// secretFieldPattern matches the fields with secrets in the canonical form of a spec. Quotes in values are escaped, so
+// that a match is always a field.
 var secretFieldPattern = lazyregexp.New(`"(?:Token|PrivateKey|ServiceAccountJWT|OIDCClientSecret)":"(?:[^"\\]|\\.)*"`)
 
-// redactedSpec returns a document's spec with its secrets redacted, for CI logs. If old is not nil, it marks the secrets
-// that differ from old's.
+// redactedSpec returns a document's spec with its secrets redacted, for CI logs. If old is not nil, it marks the
+// secrets that differ from old's.
 func redactedSpec(d manifest.Document, old *manifest.Document) json.RawMessage {
 	switch d.Kind {
 	case manifest.KindPreparedQuery, manifest.KindAuthMethod, entry.KindInlineCertificate:

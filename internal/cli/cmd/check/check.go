@@ -407,8 +407,8 @@ func (o *options) checkRaftLogLag(servers []*health.Server) result {
 	return r
 }
 
-// checkFailedMembers checks for failed members and name conflicts. A node in maintenance mode is allowed to be down; services
-// is nil if those nodes are unknown.
+// checkFailedMembers checks for failed members and name conflicts. A node in maintenance mode is allowed to be down;
+// services is nil if those nodes are unknown.
 func checkFailedMembers(members []*consulapi.AgentMember, services *clusterhealth.Services, nameConflicts []string, gaps health.Gaps) result {
 	var names, inMaintenance []string
 	up := 0

@@ -81,8 +81,8 @@ type chain struct {
 	emptySubsets map[string]string
 }
 
-// annotateEmptySubsets records the subsets whose filters match none of the service's instances, if it has any. Errors are
-// ignored: the annotation is optional, and another datacenter may be unreachable.
+// annotateEmptySubsets records the subsets whose filters match none of the service's instances, if it has any. Errors
+// are ignored: the annotation is optional, and another datacenter may be unreachable.
 func (c *chain) annotateEmptySubsets(conn *cli.Conn, q *api.QueryOptions) {
 	c.emptySubsets = map[string]string{}
 	for key, t := range c.Targets {

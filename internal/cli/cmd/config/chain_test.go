@@ -30,8 +30,8 @@ const directChain = `{"Chain":{"ServiceName":"db","Datacenter":"dc1","Default":t
 "Nodes":{"resolver:db":{"Type":"resolver","Name":"db","Resolver":{"ConnectTimeout":"5s","Default":true,"Target":"db"}}},
 "Targets":{"db":{"ConnectTimeout":"5s","ID":"db","Service":"db","Datacenter":"dc1"}},"AutoVirtualIPs":null,"ManualVirtualIPs":null}}`
 
-// subsetsChain is a chain with four subsets: one with instances, one without, one with an invalid filter, and one of a service
-// that has no instances.
+// subsetsChain is a chain with four subsets: one with instances, one without, one with an invalid filter, and one of a
+// service that has no instances.
 const subsetsChain = `{"Chain":{"ServiceName":"web","Datacenter":"dc1","Protocol":"http","StartNode":"splitter:web","Nodes":{
 "splitter:web":{"Type":"splitter","Splits":[{"Weight":70,"NextNode":"1"},{"Weight":10,"NextNode":"2"},{"Weight":10,"NextNode":"3"},{"Weight":10,"NextNode":"4"}]},
 "1":{"Type":"resolver","Resolver":{"Target":"v1"}},"2":{"Type":"resolver","Resolver":{"Target":"v2"}},

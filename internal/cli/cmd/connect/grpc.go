@@ -119,8 +119,8 @@ func (o *grpcOptions) serveXDS(ctx context.Context, dir proxyless.Directory, ser
 // retryInterval is the delay between attempts to write the files.
 const retryInterval = 10 * time.Second
 
-// keepCertFilesCurrent writes the files after each change. Until the first write succeeds, a rejected request or a write
-// error is fatal; afterwards it logs errors and retries.
+// keepCertFilesCurrent writes the files after each change. Until the first write succeeds, a rejected request or a
+// write error is fatal; afterwards it logs errors and retries.
 func (o *grpcOptions) keepCertFilesCurrent(ctx context.Context, dir proxyless.Directory, w *proxycfg.Watcher, log *slog.Logger) error {
 	running := false
 	for {

@@ -16,8 +16,8 @@ const (
 	readHeaderTimeout      = 10 * time.Second
 )
 
-// startPprofServer serves this process's profiles at the paths that `go tool pprof` expects, until ctx is done. It avoids
-// net/http/pprof, which registers its handlers globally.
+// startPprofServer serves this process's profiles at the paths that `go tool pprof` expects, until ctx is done. It
+// avoids net/http/pprof, which registers its handlers globally.
 func startPprofServer(ctx context.Context, address string) (wait func(), err error) {
 	l, err := net.Listen("tcp", address)
 	if err != nil {

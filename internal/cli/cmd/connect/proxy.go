@@ -276,8 +276,8 @@ func (r *registrar) register(ctx context.Context) error {
 
 func ttlCheckID(serviceID string) string { return serviceID + "-ttl" }
 
-// heartbeatThenDeregister renews the TTL check until ctx is done, then deregisters the proxy. It registers the proxy again if the agent has
-// lost it.
+// heartbeatThenDeregister renews the TTL check until ctx is done, then deregisters the proxy. It registers the proxy
+// again if the agent has lost it.
 func (r *registrar) heartbeatThenDeregister(ctx context.Context) {
 	t := time.NewTicker(heartbeatInterval)
 	defer t.Stop()

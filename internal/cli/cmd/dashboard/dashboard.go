@@ -178,8 +178,8 @@ func (o *options) selectDisplayMode() displayMode {
 	return modeFullScreen
 }
 
-// relaxGCDuringStartup lets the heap grow during startup, when the dashboard allocates a few megabytes of rows and frees little
-// while the operator waits. The returned function restores the GC setting early.
+// relaxGCDuringStartup lets the heap grow during startup, when the dashboard allocates a few megabytes of rows and
+// frees little while the operator waits. The returned function restores the GC setting early.
 func relaxGCDuringStartup() (restore func()) {
 	const percent, start = 800, 2 * time.Second
 	before := debug.SetGCPercent(percent)
@@ -323,7 +323,8 @@ func (o *options) startClusterSession(t *agentconn.Target, datacenter string, in
 // settleDelay is the time in which the first rows are drawn.
 const settleDelay = 200 * time.Millisecond
 
-// openSessionForSwitch opens a session for another context or datacenter. The initial context keeps the command's settings.
+// openSessionForSwitch opens a session for another context or datacenter. The initial context keeps the command's
+// settings.
 func (o *options) openSessionForSwitch(initial *agentconn.Target, to page.Switch) (tui.Session, error) {
 	t := initial
 	if to.Context != "" && to.Context != page.NoContext && to.Context != initial.Context {
@@ -395,8 +396,8 @@ func (o *options) readKVRange(ctx context.Context, r source.KeyRange) (keys []so
 	return keys, err
 }
 
-// fetchContextOverview checks a context's health. The initial context uses the command's settings; others are checked without
-// running a token command.
+// fetchContextOverview checks a context's health. The initial context uses the command's settings; others are checked
+// without running a token command.
 func (o *options) fetchContextOverview(ctx context.Context, initial *agentconn.Target, name string) *source.Overview {
 	t := initial
 	if name != initial.Context && name != page.NoContext {

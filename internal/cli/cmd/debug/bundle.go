@@ -128,8 +128,8 @@ func (b *bundle) writeFile(name string, data []byte) error {
 	return errors.Join(err, w.Close())
 }
 
-// writeIndexAndScrubReport writes index.json and scrubbed.json. They are small and exempt from the size limit, because the bundle
-// cannot be interpreted without them.
+// writeIndexAndScrubReport writes index.json and scrubbed.json. They are small and exempt from the size limit, because
+// the bundle cannot be interpreted without them.
 func (b *bundle) writeIndexAndScrubReport() error {
 	b.mu.Lock()
 	defer b.mu.Unlock()

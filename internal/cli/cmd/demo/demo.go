@@ -163,8 +163,8 @@ func (o *options) runDemoCluster(ctx context.Context, command []string) (err err
 	return nil
 }
 
-// seedAndAwaitChecks waits for a leader, writes the KV keys and config entries, puts a node into maintenance mode, and waits
-// until every check has run.
+// seedAndAwaitChecks waits for a leader, writes the KV keys and config entries, puts a node into maintenance mode, and
+// waits until every check has run.
 func (o *options) seedAndAwaitChecks(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, startTimeout)
 	defer cancel()

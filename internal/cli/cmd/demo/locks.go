@@ -26,7 +26,8 @@ const (
 	lockRetryDelay = time.Second
 )
 
-// keepAcquiringLock acquires the task's lock for the instance on target and reacquires it after each loss, until ctx is done.
+// keepAcquiringLock acquires the task's lock for the instance on target and reacquires it after each loss, until ctx is
+// done.
 func (t lockTask) keepAcquiringLock(ctx context.Context, target node) {
 	client, err := api.NewClient(&api.Config{Address: target.httpURL(), Token: "none"}) // no timeout, because it makes blocking queries
 	for err == nil && ctx.Err() == nil {

@@ -5,7 +5,8 @@ import (
 	"fmt"
 )
 
-// checkBlockedRegistrations reports the agents that cannot sync, and the services and node checks that their agent cannot update in the catalog.
+// checkBlockedRegistrations reports the agents that cannot sync, and the services and node checks that their agent
+// cannot update in the catalog.
 func checkBlockedRegistrations(c *clusterState) []finding {
 	var list []finding
 	for _, v := range c.reachableViews() {

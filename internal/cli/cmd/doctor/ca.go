@@ -92,7 +92,8 @@ func checkConnectCA(c *clusterState) []finding {
 	return list
 }
 
-// checkSecondaryDCSigning reports why a secondary datacenter cannot sign certificates that the others accept, now or soon.
+// checkSecondaryDCSigning reports why a secondary datacenter cannot sign certificates that the others accept, now or
+// soon.
 func (a *caState) checkSecondaryDCSigning(now time.Time) []finding {
 	fix := fmt.Sprintf("Join the servers to those of %s (retry_join_wan), or restore the connection to them (8300/tcp). With access control, the servers need a replication token with operator = \"write\" (acl.tokens.replication). `ctl monitor` on the leader shows the reason.", a.primary)
 	var evidence []string

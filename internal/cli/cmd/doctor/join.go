@@ -193,9 +193,9 @@ func capitalizeLeadingThe(s string) string {
 	return s
 }
 
-// checkRetryJoinAddresses finds retry_join addresses that belong to no member, because the agent there is down or unreachable. Host
-// names and cloud providers are not resolved, because another host may resolve them differently. Gossip key problems
-// are reported by checkGossipKeys.
+// checkRetryJoinAddresses finds retry_join addresses that belong to no member, because the agent there is down or
+// unreachable. Host names and cloud providers are not resolved, because another host may resolve them differently.
+// Gossip key problems are reported by checkGossipKeys.
 func checkRetryJoinAddresses(c *clusterState) []finding {
 	var list []finding
 	for _, v := range c.reachableViews() {

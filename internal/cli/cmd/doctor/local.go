@@ -173,8 +173,8 @@ func (l *localHost) listenAddrs() []listenAddr {
 	return list
 }
 
-// checkPortsAvailable tries to listen on every port. A port in use is attributed to the agent if the agent responds. If an
-// unidentified process responds, the port is left unchecked.
+// checkPortsAvailable tries to listen on every port. A port in use is attributed to the agent if the agent responds. If
+// an unidentified process responds, the port is left unchecked.
 func (l *localHost) checkPortsAvailable(localAgent *agentView, c *clusterState) {
 	apiRejected := slices.ContainsFunc(c.views, func(v *agentView) bool {
 		var status consulapi.StatusError

@@ -280,8 +280,8 @@ func (c *clusterState) unqueriedMembers() []agentconn.Node {
 	return append(servers, clients...)
 }
 
-// analyzeAgentViews prepares the data for the checks. Members that several agents report identically are interned, because
-// each of hundreds of agents may list thousands.
+// analyzeAgentViews prepares the data for the checks. Members that several agents report identically are interned,
+// because each of hundreds of agents may list thousands.
 func (c *clusterState) analyzeAgentViews() {
 	shared := map[string]*consulapi.AgentMember{}
 	for _, v := range c.reachableViews() {
@@ -310,8 +310,8 @@ func (c *clusterState) analyzeAgentViews() {
 // localDCViews returns the views of the agents in the first responding agent's datacenter, except excluded ones.
 func (c *clusterState) localDCViews() []*agentView { return c.localViews }
 
-// viewsUsingOperatorToken returns the localDCViews that are queried with the operator's token. Through the others, server state
-// would be filtered for the anonymous token and look healthy.
+// viewsUsingOperatorToken returns the localDCViews that are queried with the operator's token. Through the others,
+// server state would be filtered for the anonymous token and look healthy.
 func (c *clusterState) viewsUsingOperatorToken() []*agentView {
 	return slices.DeleteFunc(slices.Clone(c.localDCViews()), func(v *agentView) bool { return v.delegated })
 }
@@ -375,8 +375,8 @@ func (o *options) queryAgent(ctx context.Context, v *agentView) error {
 // must not delay the report on the others.
 const quickTimeout = 1500 * time.Millisecond
 
-// rereadMismatchedLeaders rereads the leader from agents that disagree with the servers, because an election may have finished in
-// the meantime.
+// rereadMismatchedLeaders rereads the leader from agents that disagree with the servers, because an election may have
+// finished in the meantime.
 func (o *options) rereadMismatchedLeaders(ctx context.Context, c *clusterState) {
 	if c.servers == nil || c.servers.Leader == nil || c.servers.Leader.Address == "" {
 		return
@@ -421,8 +421,8 @@ func (o *options) readCertExpiry(ctx context.Context, v *agentView) {
 	}
 }
 
-// readClusterWideState reads the state shared by all servers from the first agent that can report it. It prefers agents that
-// know a leader, because others may be stale, and then servers, because they can respond without a leader.
+// readClusterWideState reads the state shared by all servers from the first agent that can report it. It prefers agents
+// that know a leader, because others may be stale, and then servers, because they can respond without a leader.
 func (o *options) readClusterWideState(ctx context.Context, c *clusterState) {
 	views := c.viewsUsingOperatorToken()
 	slices.SortStableFunc(views, func(a, b *agentView) int {

@@ -15,8 +15,9 @@ import (
 	"github.com/ctl-sh/ctl/internal/cli/agentconn"
 )
 
-// readSuspendedReplication returns the sources that each reachable datacenter no longer replicates. The route needs no token, so the
-// local datacenter is queried even if the list of datacenters could not be read. unknown describes the failed reads.
+// readSuspendedReplication returns the sources that each reachable datacenter no longer replicates. The route needs no
+// token, so the local datacenter is queried even if the list of datacenters could not be read. unknown describes the
+// failed reads.
 func (o *options) readSuspendedReplication(ctx context.Context, v *agentView, known []*health.Datacenter) (suspended map[string][]api.ForeignError, unknown []string) {
 	names := []string{v.self.Config.Datacenter}
 	for _, d := range known {

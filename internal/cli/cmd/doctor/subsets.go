@@ -107,8 +107,8 @@ func (o *options) probeSubsetInstances(ctx context.Context, v *agentView, s *sub
 	return nil
 }
 
-// checkEmptyServiceSubsets reports subsets without instances. That is a warning if the service's traffic is routed there, and a
-// note otherwise: the subset may be prepared for a new version or left over from an old one.
+// checkEmptyServiceSubsets reports subsets without instances. That is a warning if the service's traffic is routed
+// there, and a note otherwise: the subset may be prepared for a new version or left over from an old one.
 func checkEmptyServiceSubsets(c *clusterState) []finding {
 	if c.subsets == nil {
 		return nil

@@ -10,7 +10,8 @@ import (
 	"github.com/ctl-sh/ctl/internal/cli/clitest"
 )
 
-// TestAllSendsTheTokenToNoMember has members that claim to be servers, and that the servers cannot issue credentials for.
+// TestAllSendsTheTokenToNoMember has members that claim to be servers, and that the servers cannot issue credentials
+// for.
 func TestAllSendsTheTokenToNoMember(t *testing.T) {
 	const token = "secret-of-the-operator"
 	given := clitest.NewAgent(t, healthyResponses(responses{selfURL: selfResponse("s1", `"ACLsEnabled":true`, "true")}))

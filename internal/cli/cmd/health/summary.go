@@ -175,9 +175,9 @@ func (s *summary) fetchMemberCounts(client *consulapi.Client, q *consulapi.Query
 	return nil
 }
 
-// fetchServiceCounts counts services by the worst state of their instances; a service is in maintenance if all of them are. A
-// node check applies to all services on the node. Services without checks of their own do not appear in checks, so it
-// queries the services of nodes with failing checks.
+// fetchServiceCounts counts services by the worst state of their instances; a service is in maintenance if all of them
+// are. A node check applies to all services on the node. Services without checks of their own do not appear in checks,
+// so it queries the services of nodes with failing checks.
 func (s *summary) fetchServiceCounts(client *consulapi.Client, q *consulapi.QueryOptions, checks []evaluatedCheck) error {
 	names, _, err := client.Catalog().Services(q)
 	if err != nil {

@@ -242,8 +242,8 @@ func abbreviateKeyList(keys []string) string {
 	return strings.Join(keys, ", ")
 }
 
-// readPairsFromLeader returns the key or, with --recurse, all keys with that prefix. A plan based on a stale read would fail
-// its check-and-set.
+// readPairsFromLeader returns the key or, with --recurse, all keys with that prefix. A plan based on a stale read would
+// fail its check-and-set.
 func (o *copyOptions) readPairsFromLeader(ctx context.Context, kv *api.KV, key string) (api.KVPairs, error) {
 	q := o.conn.QueryOptions(ctx)
 	q.AllowStale = false

@@ -26,7 +26,8 @@ const (
 	deadID  = "00000000-0000-0000-0000-000000000003"
 )
 
-// newContender returns a contender for the prefix job, whose agent creates sessions and passes other requests to handle.
+// newContender returns a contender for the prefix job, whose agent creates sessions and passes other requests to
+// handle.
 func newContender(t *testing.T, limit int, handle http.HandlerFunc) contender {
 	t.Helper()
 	transport := &http.Transport{DialContext: clitest.ServeInMemory(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {

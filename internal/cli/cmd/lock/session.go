@@ -13,9 +13,9 @@ import (
 )
 
 const (
-	// sessionTTL is both the TTL and the lock-delay of the session. A successful renewal proves that the session existed
-	// after the request was sent. So no other session gets the lock for sessionTTL after that, whether the session then
-	// expires or is destroyed.
+	// sessionTTL is both the TTL and the lock-delay of the session. A successful renewal proves that the session
+	// existed after the request was sent. So no other session gets the lock for sessionTTL after that, whether the
+	// session then expires or is destroyed.
 	sessionTTL = 15 * time.Second
 	// killAfter and termAfter are the times from sending the last successful renewal to SIGKILL and SIGTERM. The last
 	// second allows for process exit and clock drift.

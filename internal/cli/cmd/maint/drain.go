@@ -153,9 +153,9 @@ func (d *drainOptions) runDrain(ctx context.Context, name string) error {
 	return d.change.Record(name, "Node %s is in maintenance: the catalog and DNS no longer return its instances.", name)
 }
 
-// endMaintenanceViaCatalog disables maintenance mode for a node without a running agent, or for a service on it, by removing
-// the maintenance check from the catalog. A restarted agent disables the mode too, because it drops what was removed
-// from the catalog. check is nil if the mode is off; subject names the node or service in messages.
+// endMaintenanceViaCatalog disables maintenance mode for a node without a running agent, or for a service on it, by
+// removing the maintenance check from the catalog. A restarted agent disables the mode too, because it drops what was
+// removed from the catalog. check is nil if the mode is off; subject names the node or service in messages.
 func (d *drainOptions) endMaintenanceViaCatalog(ctx context.Context, client *consulapi.Client, node *consulapi.Node, check *consulapi.HealthCheck, subject string) error {
 	if check == nil {
 		return d.change.Record(node.Node, "%s was not in maintenance.", subject)

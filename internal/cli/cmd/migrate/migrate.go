@@ -169,8 +169,8 @@ func (o *options) readSnapshot() (manifest.Agent, error) {
 	return s, nil
 }
 
-// validateSourceCluster fails if both addresses belong to the same cluster, whose services would be mirrored into itself.
-// It warns about features of the source cluster that are not copied.
+// validateSourceCluster fails if both addresses belong to the same cluster, whose services would be mirrored into
+// itself. It warns about features of the source cluster that are not copied.
 func (o *options) validateSourceCluster(ctx context.Context, from manifest.Agent) error {
 	same, err := migrate.SameCluster(ctx, from, o.conn)
 	switch {
@@ -310,7 +310,8 @@ var eventView = cli.View[migrate.Event]{
 	},
 }
 
-// newEventLineWriter returns a function that writes an event as a line. verbs has the words for the changes of objects, by action.
+// newEventLineWriter returns a function that writes an event as a line. verbs has the words for the changes of objects,
+// by action.
 func newEventLineWriter(verbs map[string]string) func(io.Writer, int, migrate.Event) {
 	return func(w io.Writer, _ int, e migrate.Event) {
 		object := e.Kind + " " + e.Name

@@ -197,8 +197,8 @@ func selfShellCommand() string {
 	return shellquote.Quote(self)
 }
 
-// quotedInstallScriptPath returns the path of dir's install script as a shell command. A shell does not search the working
-// directory for it.
+// quotedInstallScriptPath returns the path of dir's install script as a shell command. A shell does not search the
+// working directory for it.
 func quotedInstallScriptPath(dir string) string {
 	path := filepath.Join(dir, installFile)
 	if path == installFile {

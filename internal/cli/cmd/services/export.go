@@ -68,8 +68,8 @@ exported-services; ctl config write removes them. ctl peering connects the clust
 	return cmd
 }
 
-// missingServiceOrPeerWarnings returns a warning for each service or peer in an export that does not exist yet. Read errors are
-// ignored, because the export has already succeeded.
+// missingServiceOrPeerWarnings returns a warning for each service or peer in an export that does not exist yet. Read
+// errors are ignored, because the export has already succeeded.
 func missingServiceOrPeerWarnings(client *api.Client, q *api.QueryOptions, service string, peers []string) (missing []string) {
 	if service != "*" {
 		if found, _, err := client.Catalog().Service(service, "", q); err == nil && len(found) == 0 {

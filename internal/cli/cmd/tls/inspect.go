@@ -205,7 +205,8 @@ func (o *inspectOptions) findCertProblems(certs []*x509.Certificate, roots *x509
 	return all
 }
 
-// verifyChainIgnoringExpiry returns an error if the first certificate does not chain to roots. It ignores the validity period.
+// verifyChainIgnoringExpiry returns an error if the first certificate does not chain to roots. It ignores the validity
+// period.
 func verifyChainIgnoringExpiry(certs []*x509.Certificate, roots *x509.CertPool) error {
 	intermediates := x509.NewCertPool()
 	for _, c := range certs[1:] {

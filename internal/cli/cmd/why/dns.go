@@ -12,8 +12,8 @@ import (
 // nodesPerRequest limits the length of a URL.
 const nodesPerRequest = 100
 
-// markHiddenFromDNSToken marks the instances that the agent's DNS token cannot read as excluded from DNS. It adds to gaps
-// if that cannot be determined. Consul agents do not report it.
+// markHiddenFromDNSToken marks the instances that the agent's DNS token cannot read as excluded from DNS. It adds to
+// gaps if that cannot be determined. Consul agents do not report it.
 func (o *whyOptions) markHiddenFromDNSToken(ctx context.Context, service string, list []instanceReport, gaps *health.Gaps) {
 	for chunk := range slices.Chunk(list, nodesPerRequest) {
 		nodes := make([]string, len(chunk))

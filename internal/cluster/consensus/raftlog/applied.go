@@ -39,9 +39,9 @@ func (m Mark) decodeAppliedLag(lag uint32) uint64 {
 	return m.Index() - uint64(lag) + 1
 }
 
-// clearAppliedBeforeSync prepares for an fsync. While stored entries wait to be applied, the fsynced mark must not contain the
-// applied index, because after a power failure it could be too low. rewriteAppliedAfterSync writes the index again without an
-// fsync, so that it survives a process crash. mu must be held for both.
+// clearAppliedBeforeSync prepares for an fsync. While stored entries wait to be applied, the fsynced mark must not
+// contain the applied index, because after a power failure it could be too low. rewriteAppliedAfterSync writes the
+// index again without an fsync, so that it survives a process crash. mu must be held for both.
 func (m *markFile) clearAppliedBeforeSync() (applied uint64, err error) {
 	if m.cur.Applied == 0 || m.cur.Applied >= m.cur.LogIndex {
 		return 0, nil

@@ -20,7 +20,8 @@ type CheckReport struct {
 }
 
 // Check verifies every entry, and compares the log with the mark and with snap, the newest intact snapshot (zero if
-// there is none). It fails with a durable.CorruptionError if the log and the snapshot together lack anything that was stored.
+// there is none). It fails with a durable.CorruptionError if the log and the snapshot together lack anything that was
+// stored.
 //
 // If a crash interrupted a snapshot installation, the old log ends before the snapshot or contradicts it; Check deletes
 // that log. It also deletes corrupt entries that the snapshot covers, along with all entries before them. Call Check

@@ -85,9 +85,9 @@ type Disk struct {
 	log   *walHandle
 }
 
-// Open opens the log in c.Dir, or creates it. It fails with a durable.CorruptionError if the files are corrupt, and with another
-// error if they cannot be read (permissions, no space). It deletes nothing from a corrupt directory. Call Check before
-// any other method.
+// Open opens the log in c.Dir, or creates it. It fails with a durable.CorruptionError if the files are corrupt, and
+// with another error if they cannot be read (permissions, no space). It deletes nothing from a corrupt directory. Call
+// Check before any other method.
 func Open(c Config) (*Disk, error) {
 	if c.SegmentBytes == 0 {
 		c.SegmentBytes = wal.DefaultSegmentSize
@@ -185,8 +185,8 @@ func (d *Disk) checkMetaNotLost() error {
 	return nil
 }
 
-// isNonCorruptionOSError reports whether err comes from the OS (permissions, space, open files), in which case the content
-// may be intact.
+// isNonCorruptionOSError reports whether err comes from the OS (permissions, space, open files), in which case the
+// content may be intact.
 func isNonCorruptionOSError(err error) bool {
 	var errno syscall.Errno
 	if !errors.As(err, &errno) {

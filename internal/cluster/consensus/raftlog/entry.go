@@ -12,8 +12,8 @@ import (
 )
 
 // MaxEntryBytes is the largest total size of Data and Extensions of an entry. raft-wal writes records of any size, but
-// reads those above its own limit as corrupt. The margin covers the checksum and raft-wal's encoding of the other fields,
-// which take less than 100 bytes.
+// reads those above its own limit as corrupt. The margin covers the checksum and raft-wal's encoding of the other
+// fields, which take less than 100 bytes.
 const MaxEntryBytes = segment.MaxEntrySize - 1<<10
 
 // CheckEntrySize fails with failure.TooLarge if an entry of this size could not be read back.

@@ -103,8 +103,8 @@ func (s *spaceReserve) shrinkTo(size int64) bool {
 	return true
 }
 
-// writeFreeingReserveIfFull calls write, which writes a small file. If the disk is full, it frees the reserve and calls write
-// again.
+// writeFreeingReserveIfFull calls write, which writes a small file. If the disk is full, it frees the reserve and calls
+// write again.
 func (s *spaceReserve) writeFreeingReserveIfFull(write func() error) error {
 	err := write()
 	if disk.IsFull(err) && s.shrinkTo(0) {

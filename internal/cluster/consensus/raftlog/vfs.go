@@ -40,7 +40,8 @@ const (
 	// entry. It accepts fewer bytes with io.EOF, and reads again if the entry is longer.
 	guessSize  = 64 << 10
 	windowSize = 128 << 10
-	// offsetSize is the size of an element of the index at the end of a full segment. raft-wal reads one before each entry.
+	// offsetSize is the size of an element of the index at the end of a full segment. raft-wal reads one before each
+	// entry.
 	offsetSize      = 4
 	indexWindowSize = 4 << 10
 
@@ -191,8 +192,8 @@ type readWindow struct {
 	start int64 // offset of bytes in the file
 }
 
-// read returns n bytes from off, or as many as the file has. If they are outside the window, it first reads size bytes from off.
-// The result is valid until the next call.
+// read returns n bytes from off, or as many as the file has. If they are outside the window, it first reads size bytes
+// from off. The result is valid until the next call.
 func (w *readWindow) read(file io.ReaderAt, off int64, n, size int) ([]byte, error) {
 	if off < w.start || off+int64(n) > w.start+int64(len(w.bytes)) {
 		if w.bytes == nil {

@@ -250,8 +250,8 @@ func (s *Store) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, error) {
 	return s.inner.Open(id)
 }
 
-// OpenVerified opens the frame of a snapshot that [Store.Verify] has just read, without reading it twice. The caller must use
-// [NewReader], and discard the state unless that reader reaches io.EOF.
+// OpenVerified opens the frame of a snapshot that [Store.Verify] has just read, without reading it twice. The caller
+// must use [NewReader], and discard the state unless that reader reaches io.EOF.
 func (s *Store) OpenVerified(id string) (io.ReadCloser, error) {
 	return os.Open(filepath.Join(s.dir, id, stateName))
 }

@@ -38,12 +38,12 @@ const (
 	maxPacketBytes = 64 << 10
 	// maxStreamBytes limits a stream, also after decompression. The state of a pool has about 400 bytes per member.
 	maxStreamBytes = 16 << 20
-	// maxMembers and maxValues limit what a stream is decoded to: one byte can become a struct. maxValues applies to each
-	// member and to Serf's part of the state, which has up to three values per member and five per user event.
+	// maxMembers and maxValues limit what a stream is decoded to: one byte can become a struct. maxValues applies to
+	// each member and to Serf's part of the state, which has up to three values per member and five per user event.
 	maxMembers, maxValues = 1 << 16, 1 << 18
 	maxDepth              = 16
-	// maxLargeStreams limits the inbound streams above maxPacketBytes that are processed at once. Others wait for largeWait,
-	// memberlist's timeout of a stream.
+	// maxLargeStreams limits the inbound streams above maxPacketBytes that are processed at once. Others wait for
+	// largeWait, memberlist's timeout of a stream.
 	maxLargeStreams = 2
 	largeWait       = 10 * time.Second
 )
@@ -78,8 +78,8 @@ func (in inspector) decrypt(b, header []byte) ([]byte, error) {
 		if err != nil {
 			continue
 		}
-		// memberlist does not check the padding of version 0, which Serf never sends. The version is not authenticated, so
-		// anybody could change it in a recorded message.
+		// memberlist does not check the padding of version 0, which Serf never sends. The version is not authenticated,
+		// so anybody could change it in a recorded message.
 		if b[0] == 0 || len(plain) == 0 {
 			return nil, errMalformed
 		}
@@ -95,8 +95,8 @@ func scrambleAuthTag(b []byte) {
 	}
 }
 
-// checkPacket accepts the nesting that agents send: encryption, checksum, compression and a compound message, each at most
-// once and in this order. It may modify a packet that cannot be decrypted.
+// checkPacket accepts the nesting that agents send: encryption, checksum, compression and a compound message, each at
+// most once and in this order. It may modify a packet that cannot be decrypted.
 func (in inspector) checkPacket(b []byte) error {
 	plain, err := in.decrypt(b, nil)
 	switch {
@@ -147,8 +147,8 @@ func validateCompoundMessage(b []byte) error {
 	return nil
 }
 
-// readValidatedMessage reads and checks the one message that a stream has in each direction, and returns it as it was received. It
-// calls onLarge before it inspects more than maxPacketBytes.
+// readValidatedMessage reads and checks the one message that a stream has in each direction, and returns it as it was
+// received. It calls onLarge before it inspects more than maxPacketBytes.
 func (in inspector) readValidatedMessage(conn io.Reader, onLarge func() error) ([]byte, error) {
 	var raw bytes.Buffer
 	source := io.TeeReader(io.LimitReader(conn, maxStreamBytes), &raw)
@@ -262,8 +262,8 @@ func validatePushPullState(r *msgp.Reader) error {
 	return nil
 }
 
-// skipBoundedMsgpackValue skips a MessagePack value, and subtracts the values that it contains from budget. It rejects extensions: agents
-// send none, and the libraries' decoder has no depth limit for them.
+// skipBoundedMsgpackValue skips a MessagePack value, and subtracts the values that it contains from budget. It rejects
+// extensions: agents send none, and the libraries' decoder has no depth limit for them.
 func skipBoundedMsgpackValue(r *msgp.Reader, depthLeft int, valuesLeft *int) error {
 	typ, err := r.NextType()
 	if err != nil {

@@ -126,8 +126,8 @@ func (t *transport) SetDeadline(d time.Time) error { return t.raw.SetDeadline(d)
 // SetReadDeadline implements net.Conn.
 func (t *transport) SetReadDeadline(d time.Time) error { return t.raw.SetReadDeadline(d) }
 
-// SetWriteDeadline implements net.Conn. It has no effect after the handshake: crypto/tls allows only five seconds for the
-// close_notify alert, but the alert has to wait until a slow peer has read the data before it.
+// SetWriteDeadline implements net.Conn. It has no effect after the handshake: crypto/tls allows only five seconds for
+// the close_notify alert, but the alert has to wait until a slow peer has read the data before it.
 func (t *transport) SetWriteDeadline(d time.Time) error {
 	if t.handshakeDone {
 		return nil

@@ -27,8 +27,8 @@ func (t *translation) decodeEscapeHatch(s opaqueConfig, name string, m xds.Messa
 	return err == nil
 }
 
-// enforceMTLSAndIntentions adds the mesh's mTLS and intentions to a custom public listener's filter chains. No setting can
-// disable them.
+// enforceMTLSAndIntentions adds the mesh's mTLS and intentions to a custom public listener's filter chains. No setting
+// can disable them.
 func (t *translation) enforceMTLSAndIntentions(l *listener.Listener, standard *listener.FilterChain) {
 	chains := l.GetFilterChains()
 	if c := l.GetDefaultFilterChain(); c != nil {

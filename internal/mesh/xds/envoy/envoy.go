@@ -61,8 +61,8 @@ func (x *Translator) newTranslation(s *proxycfg.Snapshot) *translation {
 	return &translation{Snapshot: s, translationResult: &translationResult{resources: xds.Resources{}}, last: x.resources}
 }
 
-// Translate returns the resources for a snapshot, and what could not be translated. A resource that has become invalid keeps
-// its last version.
+// Translate returns the resources for a snapshot, and what could not be translated. A resource that has become invalid
+// keeps its last version.
 func (x *Translator) Translate(s *proxycfg.Snapshot) (xds.Resources, []error) {
 	if x.tryReplaceChangedUpstreams(s) {
 		return x.resources, x.problems

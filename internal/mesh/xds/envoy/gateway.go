@@ -432,8 +432,8 @@ func (t *translation) addTerminatingListeners() {
 	}
 }
 
-// addLinkedServiceFilterChain adds a filter chain and cluster that route the SNI name to the instances of a service outside
-// the mesh.
+// addLinkedServiceFilterChain adds a filter chain and cluster that route the SNI name to the instances of a service
+// outside the mesh.
 func (t *translation) addLinkedServiceFilterChain(l *listener.Listener, s *proxycfg.GatewayService, name, protocol string, endpoints *proxycfg.Endpoints) {
 	t.addTargetCluster(protocol, nil, linkedServiceTarget(name, protocol, s, endpoints))
 	if t.resources[xds.Clusters][name] == nil {

@@ -176,7 +176,8 @@ func TestRequestsThroughATerminatingGateway(t *testing.T) {
 	}
 }
 
-// TestDestinations checks where a terminating gateway sends connections for a service that the catalog does not contain.
+// TestDestinations checks where a terminating gateway sends connections for a service that the catalog does not
+// contain.
 func TestDestinations(t *testing.T) {
 	chains, all := terminatingChains(t, &proxycfg.GatewayService{
 		Protocol: "http", Destination: &entry.Destination{Addresses: []string{"x.example.com", "10.1.1.1"}, Port: 443},

@@ -38,8 +38,8 @@ const (
 	defaultJWKSCacheDuration = 5 * time.Minute
 )
 
-// buildJWTAndRBACFilters returns the filters that authorize requests. The first verifies JWTs if an intention requires them;
-// it rejects no request, because the required tokens depend on the downstream.
+// buildJWTAndRBACFilters returns the filters that authorize requests. The first verifies JWTs if an intention requires
+// them; it rejects no request, because the required tokens depend on the downstream.
 func (t *translation) buildJWTAndRBACFilters(r *intention.Rules) []*hcm.HttpFilter {
 	var filters []*hcm.HttpFilter
 	known := *r

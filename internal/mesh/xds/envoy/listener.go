@@ -261,8 +261,8 @@ func (t *translation) addExposedPathListeners() {
 	}
 }
 
-// fromAgentFilterMatches matches connections from the agent's checks: from this host or, if the proxy has its own network,
-// from the agent's address.
+// fromAgentFilterMatches matches connections from the agent's checks: from this host or, if the proxy has its own
+// network, from the agent's address.
 func fromAgentFilterMatches(agentIP string) []*listener.FilterChainMatch {
 	list := []*listener.FilterChainMatch{{SourceType: listener.FilterChainMatch_SAME_IP_OR_LOOPBACK}}
 	if isIP(agentIP) {

@@ -11,9 +11,9 @@ import (
 	"github.com/ctl-sh/ctl/internal/mesh/xds"
 )
 
-// tryReplaceChangedUpstreams replaces the resources of changed upstreams and shares all others with the last snapshot, because a
-// proxy can have thousands of upstreams, of which only one has changed. It does nothing and returns false if anything
-// else has changed, or if resources are added or removed.
+// tryReplaceChangedUpstreams replaces the resources of changed upstreams and shares all others with the last snapshot,
+// because a proxy can have thousands of upstreams, of which only one has changed. It does nothing and returns false if
+// anything else has changed, or if resources are added or removed.
 func (x *Translator) tryReplaceChangedUpstreams(s *proxycfg.Snapshot) bool {
 	last := x.snapshot
 	if last == nil || s.Gateway != nil || len(s.Upstreams) != len(last.Upstreams) || !s.EqualExceptUpstreams(last) {
@@ -100,7 +100,8 @@ func retranslateEndpoints(t *translation, old *translationResult, u *proxycfg.Up
 	}
 }
 
-// sameNamesAndRouting reports whether t has the same resource names and routing as an older translation of the upstream.
+// sameNamesAndRouting reports whether t has the same resource names and routing as an older translation of the
+// upstream.
 func sameNamesAndRouting(t, old *translationResult) bool {
 	if len(t.problems)+len(old.problems) > 0 || len(t.resources) != len(old.resources) || (t.route == nil) != (old.route == nil) {
 		return false

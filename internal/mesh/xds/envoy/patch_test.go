@@ -82,7 +82,8 @@ func TestChangesLeadToTheSameResources(t *testing.T) {
 	}
 }
 
-// TestOldSnapshotsAreReleased changes each upstream of a proxy. Its resources must not keep the snapshots from which they were made.
+// TestOldSnapshotsAreReleased changes each upstream of a proxy. Its resources must not keep the snapshots from which
+// they were made.
 func TestOldSnapshotsAreReleased(t *testing.T) {
 	chain, err := discochain.Compile(entries{}, discochain.Request{Service: "api", Datacenter: "dc1", TrustDomain: "TD.consul"})
 	if err != nil {

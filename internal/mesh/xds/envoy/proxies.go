@@ -94,8 +94,8 @@ func (p *Source) WatchResources(ctx context.Context, c *xds.Client, out *watchab
 	return group.Wait()
 }
 
-// checkTokenCanProxyService returns an error if the token is not, or no longer, allowed to act as the proxy's service. The
-// snapshot cannot tell, because it remains valid when its token loses permissions.
+// checkTokenCanProxyService returns an error if the token is not, or no longer, allowed to act as the proxy's service.
+// The snapshot cannot tell, because it remains valid when its token loses permissions.
 func (p *Source) checkTokenCanProxyService(ctx context.Context, token string, s *proxycfg.Snapshot) error {
 	if s == nil {
 		return nil // without permission, there will be no snapshot

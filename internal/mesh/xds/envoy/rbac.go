@@ -151,9 +151,9 @@ func spiffeRegexPrincipal(expression string) *rbac.Principal {
 	}}}
 }
 
-// rbacPermissionsForAction matches the requests that an action applies to. The first matching permission wins, so each one
-// excludes those before it. Neither the default nor a later permission can allow a request that lacks the JWT that the
-// first one requires.
+// rbacPermissionsForAction matches the requests that an action applies to. The first matching permission wins, so each
+// one excludes those before it. Neither the default nor a later permission can allow a request that lacks the JWT that
+// the first one requires.
 func rbacPermissionsForAction(r *intention.Rules, all []*entry.Permission, action string) []*rbac.Permission {
 	var list, preceding []*rbac.Permission
 	for _, p := range all {

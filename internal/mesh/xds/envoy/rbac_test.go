@@ -12,7 +12,8 @@ import (
 	"github.com/ctl-sh/ctl/internal/state/intention"
 )
 
-// TestPermissionsThatCannotBeChecked compares permissions that Envoy cannot check with those that deny the same requests.
+// TestPermissionsThatCannotBeChecked compares permissions that Envoy cannot check with those that deny the same
+// requests.
 func TestPermissionsThatCannotBeChecked(t *testing.T) {
 	token := pathPermission("allow", "/admin")
 	token.JWT = &entry.IntentionJWT{Providers: []*entry.IntentionJWTProvider{{Name: "okta"}}}

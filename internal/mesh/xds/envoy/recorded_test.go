@@ -384,8 +384,8 @@ func TestTransparentProxy(t *testing.T) {
 	all := translate(t, s)
 	checkResource(t, all, xds.Clusters, originalDestination, recorded(t, "more", "transparent proxy", "original-destination"))
 	want := recorded(t, "more", "transparent proxy", "listener").(map[string]any)
-	// The recorded service has another name. The order of the filter chains has no effect, and ctl waits for a server name only at the
-	// port that needs it.
+	// The recorded service has another name. The order of the filter chains has no effect, and ctl waits for a server
+	// name only at the port that needs it.
 	chains := want["filter_chains"].([]any)
 	want["filter_chains"] = []any{chains[2], chains[0], chains[1]}
 	want["listener_filters"].([]any)[1].(map[string]any)["filter_disabled"] = map[string]any{

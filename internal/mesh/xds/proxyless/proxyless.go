@@ -92,8 +92,8 @@ type translation struct {
 	problems  []error
 }
 
-// translateSnapshot returns the resources for the listeners with the given names, and what could not be translated. Listeners of
-// services that are not known yet are missing.
+// translateSnapshot returns the resources for the listeners with the given names, and what could not be translated.
+// Listeners of services that are not known yet are missing.
 func translateSnapshot(s *proxycfg.Snapshot, listenerNames []string) (xds.Resources, []error) {
 	t := &translation{Snapshot: s, resources: xds.Resources{}}
 	if s.Mesh != nil && s.Mesh.TLS != nil && (isStricterThanGRPCDefaults(s.Mesh.TLS.Incoming) || isStricterThanGRPCDefaults(s.Mesh.TLS.Outgoing)) {
@@ -115,7 +115,8 @@ func translateSnapshot(s *proxycfg.Snapshot, listenerNames []string) (xds.Resour
 	return t.resources, t.problems
 }
 
-// isStricterThanGRPCDefaults reports whether settings forbid something that gRPC allows. Its minimum version is TLS 1.2.
+// isStricterThanGRPCDefaults reports whether settings forbid something that gRPC allows. Its minimum version is TLS
+// 1.2.
 func isStricterThanGRPCDefaults(d *entry.MeshTLSDirection) bool {
 	return d != nil && (d.TLSMinVersion == "TLSv1_3" || len(d.CipherSuites) > 0)
 }

@@ -61,8 +61,8 @@ func (t *translation) addUpstreamResources(u *proxycfg.Upstream) {
 	}
 }
 
-// isPeerClusterTarget reports whether a target is in a peer cluster. Peers are reached through gateways, for which gRPC has no
-// setting.
+// isPeerClusterTarget reports whether a target is in a peer cluster. Peers are reached through gateways, for which gRPC
+// has no setting.
 func isPeerClusterTarget(c *discochain.Chain, targetID string) bool {
 	t := c.Targets[targetID]
 	return t == nil || t.Peer != ""
@@ -128,11 +128,11 @@ type localityBuilder struct {
 	ring bool
 }
 
-// addTarget adds the instances of a target with the next priority. It returns the addresses of instances that are not IP
-// addresses.
+// addTarget adds the instances of a target with the next priority. It returns the addresses of instances that are not
+// IP addresses.
 //
-// gRPC ignores the weights of single instances unless it hashes, but respects those of localities. Instances of equal weight
-// therefore share one.
+// gRPC ignores the weights of single instances unless it hashes, but respects those of localities. Instances of equal
+// weight therefore share one.
 func (a *localityBuilder) addTarget(target, datacenter string, e *proxycfg.Endpoints) (nonIPAddrs []string) {
 	weights := map[int][]*endpoint.LbEndpoint{}
 	for i := range e.Instances {
@@ -181,8 +181,8 @@ func (a *localityBuilder) addTarget(target, datacenter string, e *proxycfg.Endpo
 	return nonIPAddrs
 }
 
-// toLegacyHeaderMatcher replaces a matcher that old gRPC versions reject with an equivalent one. They also compare names
-// verbatim with request headers, which are always lowercase, so any other name would never match.
+// toLegacyHeaderMatcher replaces a matcher that old gRPC versions reject with an equivalent one. They also compare
+// names verbatim with request headers, which are always lowercase, so any other name would never match.
 //
 //nolint:staticcheck // the deprecated fields are the purpose
 func toLegacyHeaderMatcher(h *route.HeaderMatcher) {

@@ -90,8 +90,8 @@ func (b S3) newClient(ctx context.Context) (*s3.Client, error) {
 	}), nil
 }
 
-// withClientAndIdleTimeout calls do with a new client. The context that do receives is canceled if progress is not called for
-// idleTimeout.
+// withClientAndIdleTimeout calls do with a new client. The context that do receives is canceled if progress is not
+// called for idleTimeout.
 func (b S3) withClientAndIdleTimeout(ctx context.Context, do func(ctx context.Context, c *s3.Client, progress func()) error) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)

@@ -29,8 +29,8 @@ type authzCheck struct {
 	Rule   string `json:",omitempty"`
 }
 
-// handleCheckPermissions evaluates each check for the request's token, or for the token that the check names. With ?explain it
-// also reports the deciding rule.
+// handleCheckPermissions evaluates each check for the request's token, or for the token that the check names. With
+// ?explain it also reports the deciding rule.
 func (a *aclAPI) handleCheckPermissions(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
 	checks := []authzCheck{}
 	if err := r.DecodeBody(&checks, true); err != nil {
@@ -70,7 +70,8 @@ func (a *aclAPI) handleCheckPermissions(ctx context.Context, r *httpapi.Request)
 	return &httpapi.Response{Body: checks}, nil
 }
 
-// authorizerForAccessorID returns the permissions of the token with the given accessor ID. The request's token needs acl:read.
+// authorizerForAccessorID returns the permissions of the token with the given accessor ID. The request's token needs
+// acl:read.
 func (a *aclAPI) authorizerForAccessorID(ctx context.Context, o query.Options, accessorID string) (authz.Authorizer, error) {
 	if err := authz.Require(ctx, a.Authz, o.Token, authz.ACL, "", authz.Read); err != nil {
 		return nil, err

@@ -113,8 +113,8 @@ const (
 	expiryInterval = time.Minute
 )
 
-// initACLsAndReapTokens creates the built-in objects if ACLs are enabled (otherwise the first phase change does), and then
-// periodically deletes expired tokens.
+// initACLsAndReapTokens creates the built-in objects if ACLs are enabled (otherwise the first phase change does), and
+// then periodically deletes expired tokens.
 func (a *aclAPI) initACLsAndReapTokens(ctx context.Context) error {
 	start := acl.Start{Time: time.Now().UnixNano()}
 	if a.InitialManagement != "" && !a.IsSecondary() {

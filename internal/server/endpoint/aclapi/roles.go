@@ -29,7 +29,8 @@ func newRoleJSON(tx *store.Txn, r *acl.Role) (roleJSON, error) {
 	return roleJSON{r.ID, r.Name, r.Description, g, r.Hash(), r.CreateIndex, r.ModifyIndex}, err
 }
 
-// refreshAndPruneLinks returns the grants with the current names of policies and roles, and without links to deleted ones.
+// refreshAndPruneLinks returns the grants with the current names of policies and roles, and without links to deleted
+// ones.
 func refreshAndPruneLinks(tx *store.Txn, g acl.Grants) (acl.Grants, error) {
 	policies, roles := g.Policies, g.Roles
 	g.Policies, g.Roles = nil, nil

@@ -90,8 +90,8 @@ func (a *aclAPI) handleListTokens(ctx context.Context, r *httpapi.Request) (*htt
 	return &httpapi.Response{Meta: &meta, Body: all}, nil
 }
 
-// watchLinkedPoliciesAndRoles makes a read of tokens in a secondary datacenter depend on policies and roles: replication deletes and
-// restores those without changing the tokens that link to them.
+// watchLinkedPoliciesAndRoles makes a read of tokens in a secondary datacenter depend on policies and roles:
+// replication deletes and restores those without changing the tokens that link to them.
 func (a *aclAPI) watchLinkedPoliciesAndRoles(ws store.WatchSet, tx *store.Txn, res query.Result) (query.Result, error) {
 	if !a.IsSecondary() {
 		return res, nil

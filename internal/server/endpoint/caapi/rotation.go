@@ -82,9 +82,9 @@ func newUUID() string {
 	return fmt.Sprintf("%x-%x-%x-%x-%x", b[:4], b[4:6], b[6:8], b[8:10], b[10:])
 }
 
-// createAndActivateRoot creates a root, or uses the one in caConfig with its key, and makes it active. It replaces old, which is
-// nil for the first root. If crossSigner is not nil, it cross-signs the new root with old's key. The caller must hold
-// changeMu.
+// createAndActivateRoot creates a root, or uses the one in caConfig with its key, and makes it active. It replaces old,
+// which is nil for the first root. If crossSigner is not nil, it cross-signs the new root with old's key. The caller
+// must hold changeMu.
 func (a *caAPI) createAndActivateRoot(ctx context.Context, old *ca.Root, crossSigner *signer.Signer, clusterID string, caConfig ca.ParsedConfig) (*ca.Root, error) {
 	extended := caConfig
 	if old != nil && time.Now().Unix() < old.NotBefore {

@@ -152,9 +152,9 @@ type rootSync struct {
 	now                  time.Time
 }
 
-// adoptRootsAndRenewIntermediate makes the local roots match list, and renews the intermediate certificate if that is due. It writes
-// nothing if they already match. If settings is not nil, it is stored and the intermediate is always renewed. The
-// caller must hold changeMu.
+// adoptRootsAndRenewIntermediate makes the local roots match list, and renews the intermediate certificate if that is
+// due. It writes nothing if they already match. If settings is not nil, it is stored and the intermediate is always
+// renewed. The caller must hold changeMu.
 func (a *caAPI) adoptRootsAndRenewIntermediate(ctx context.Context, list *rootList, settings *ca.Settings) error {
 	c, same, err := a.diffWithPrimary(list)
 	if err != nil {

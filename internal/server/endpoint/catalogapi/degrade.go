@@ -22,8 +22,9 @@ type degradeBody struct {
 	Output string
 }
 
-// handleWorsenCheckStatus makes the status of an existing check worse. It requires node:write, which already allows deregistering the
-// check's service. The response does not reveal whether the check exists, because the token may be unable to read it.
+// handleWorsenCheckStatus makes the status of an existing check worse. It requires node:write, which already allows
+// deregistering the check's service. The response does not reveal whether the check exists, because the token may be
+// unable to read it.
 func (a *catalogAPI) handleWorsenCheckStatus(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
 	var body degradeBody
 	if err := decodeWriteBody(r, &body); err != nil {

@@ -38,8 +38,8 @@ func (s *requestFilter[Row]) isAnonymousWithoutReadAccess() bool {
 	return s.req.Options.Token == "" && !s.peer && authz.CanReadNone(s.auth, authz.Service, authz.Node)
 }
 
-// serveCachedList serves a list request. read loads the rows, and body then returns those that match the request and are
-// readable by the token. Neither is called for an unfiltered list that has been requested twice and has not changed
+// serveCachedList serves a list request. read loads the rows, and body then returns those that match the request and
+// are readable by the token. Neither is called for an unfiltered list that has been requested twice and has not changed
 // since.
 func serveCachedList[Row any](ctx context.Context, a *catalogAPI, sel *requestFilter[Row], l listSpec, read query.ReadFunc, body func() (any, error)) (*httpapi.Response, error) {
 	cached := l.name != "" && sel.selectsAllRows()

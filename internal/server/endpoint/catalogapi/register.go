@@ -213,8 +213,8 @@ func (a *catalogAPI) checkNodeOwnership(ctx context.Context, c *caller, nodeName
 	return failure.Newf(failure.Conflict, "the node %s is %s, not the one with the node id %s: %w", nodeName, other, callerID, errOtherAgent)
 }
 
-// handleGetGossipMember returns the leader's view of the named gossip member. An agent that finds its node name registered
-// under another ID uses it to determine which ID is correct.
+// handleGetGossipMember returns the leader's view of the named gossip member. An agent that finds its node name
+// registered under another ID uses it to determine which ID is correct.
 func (a *catalogAPI) handleGetGossipMember(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
 	name := r.PathValue("node")
 	if err := authz.Require(ctx, a.Authz, r.Options.Token, authz.Node, name, authz.Read); err != nil {

@@ -23,7 +23,8 @@ const (
 // originAgent is the value of ?origin= with which an agent removes its own services.
 const originAgent = "agent"
 
-// handleListNodeRemovalRecords tells a node's agent which of its services and checks were removed through the catalog API.
+// handleListNodeRemovalRecords tells a node's agent which of its services and checks were removed through the catalog
+// API.
 func (a *catalogAPI) handleListNodeRemovalRecords(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
 	name := r.PathValue("node")
 	if name == "" {

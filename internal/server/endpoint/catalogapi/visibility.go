@@ -20,8 +20,9 @@ type visibility struct {
 	Complete []string `json:",omitempty"`
 }
 
-// handleGetACLVisibility reports whether the token lacks node:read or service:read for anything in the catalog, in one ?service or
-// on one ?node. Clients need it to distinguish a filtered list from an empty one, and to name the missing permission.
+// handleGetACLVisibility reports whether the token lacks node:read or service:read for anything in the catalog, in one
+// ?service or on one ?node. Clients need it to distinguish a filtered list from an empty one, and to name the missing
+// permission.
 func (a *catalogAPI) handleGetACLVisibility(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
 	auth, err := a.Authz.Resolve(ctx, r.Options.Token)
 	if err != nil {

@@ -79,7 +79,8 @@ func TestErrorsDoNotRevealOtherEntries(t *testing.T) {
 
 func TestSimilarNameDoesNotPassForAnotherEntry(t *testing.T) {
 	t.Parallel()
-	// strings.EqualFold matches U+017F with "s". If the resolver passed for that of shop, the redirect would be circular.
+	// strings.EqualFold matches U+017F with "s". If the resolver passed for that of shop, the redirect would be
+	// circular.
 	s := newServer(t, &rulestest.Policy{Rules: `service_prefix "" { policy = "write" }`}, configentryapi.Config{})
 	s.expectExchanges([]exchange{
 		{`PUT /v1/config {"Kind":"service-resolver","Name":"web","Redirect":{"Service":"shop"}}`, 200, "true"},

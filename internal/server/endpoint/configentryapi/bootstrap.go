@@ -8,8 +8,8 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/failure"
 )
 
-// ensureBootstrapEntries is the leader task that creates the missing entries of config_entries.bootstrap, on start and after
-// each reload.
+// ensureBootstrapEntries is the leader task that creates the missing entries of config_entries.bootstrap, on start and
+// after each reload.
 func (a *configEntryAPI) ensureBootstrapEntries(ctx context.Context) error {
 	for {
 		entries, changed := a.Bootstrap.Watch()

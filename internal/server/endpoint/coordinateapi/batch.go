@@ -75,8 +75,8 @@ func (a *coordinateAPI) runBatchWriter(ctx context.Context) error {
 	}
 }
 
-// openQueue starts accepting updates. closeAndDiscardQueue discards the unwritten ones, because another server may become leader
-// and store newer ones.
+// openQueue starts accepting updates. closeAndDiscardQueue discards the unwritten ones, because another server may
+// become leader and store newer ones.
 func (a *coordinateAPI) openQueue() <-chan struct{} {
 	a.mu.Lock()
 	defer a.mu.Unlock()

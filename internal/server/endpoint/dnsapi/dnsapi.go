@@ -51,8 +51,8 @@ func (a *API) Routes() []httpapi.Route {
 	}
 }
 
-// handleExplainHiddenNodes returns, for each ?node= on which the DNS token cannot read ?service=, the reason. It reads no
-// catalog data, so the client needs only read permission for these names; other nodes are omitted.
+// handleExplainHiddenNodes returns, for each ?node= on which the DNS token cannot read ?service=, the reason. It reads
+// no catalog data, so the client needs only read permission for these names; other nodes are omitted.
 func (a *API) handleExplainHiddenNodes(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
 	client, err := a.Authz.Resolve(ctx, r.Options.Token)
 	if err != nil {
@@ -81,8 +81,8 @@ func (a *API) handleExplainHiddenNodes(ctx context.Context, r *httpapi.Request) 
 	return &httpapi.Response{Body: reasons}, nil
 }
 
-// authorizeDNSProbe requires agent:read and, if the server has permissions that the client cannot use itself, read permission
-// for all services and nodes.
+// authorizeDNSProbe requires agent:read and, if the server has permissions that the client cannot use itself, read
+// permission for all services and nodes.
 func (a *API) authorizeDNSProbe(ctx context.Context, token string) error {
 	if err := authz.Require(ctx, a.Authz, token, authz.Agent, a.NodeName, authz.Read); err != nil {
 		return err

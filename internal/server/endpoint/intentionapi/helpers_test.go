@@ -85,7 +85,8 @@ func newServer(t testing.TB, auth authz.Resolver, c intentionapi.Config) *testSe
 	return s
 }
 
-// doRequest sends a request such as "PUT /connect/intentions/exact?source=a&destination=b {}" and returns the status and the body.
+// doRequest sends a request such as "PUT /connect/intentions/exact?source=a&destination=b {}" and returns the status
+// and the body.
 func (s *testServer) doRequest(request, token string) string {
 	s.t.Helper()
 	method, rest, _ := strings.Cut(request, " ")

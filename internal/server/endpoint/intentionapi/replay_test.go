@@ -19,7 +19,8 @@ type exchange struct {
 	number int
 }
 
-// readRecordedExchanges reads the exchanges of testdata/consul.txt. Its first lines, up to an empty one, describe the format.
+// readRecordedExchanges reads the exchanges of testdata/consul.txt. Its first lines, up to an empty one, describe the
+// format.
 func readRecordedExchanges(t *testing.T) (all []exchange) {
 	t.Helper()
 	text, err := os.ReadFile("testdata/consul.txt")

@@ -79,8 +79,8 @@ func listExternalDestinations(ws store.WatchSet, tx *store.Txn) (map[string]*ent
 	return all, configentry.KindIndex(tx, entry.KindServiceDefaults), err
 }
 
-// newCanConnectPredicate returns a function that reports whether source is allowed to connect to a service. defaultAllow
-// applies if no intention matches.
+// newCanConnectPredicate returns a function that reports whether source is allowed to connect to a service.
+// defaultAllow applies if no intention matches.
 func newCanConnectPredicate(all []intention.Intention, source string, defaultAllow bool) func(service string) bool {
 	// For each destination, the intention with the highest precedence wins. An exact destination takes precedence over
 	// the wildcard.

@@ -20,8 +20,8 @@ const (
 	maxTTL = 10 * 365 * 24 * time.Hour
 )
 
-// expiryMillisFromTTLParam returns the time at which a written key expires: now plus the ttl parameter, rounded up so that the key
-// never expires early. It returns 0 without the parameter.
+// expiryMillisFromTTLParam returns the time at which a written key expires: now plus the ttl parameter, rounded up so
+// that the key never expires early. It returns 0 without the parameter.
 func expiryMillisFromTTLParam(r *httpapi.Request) (int64, error) {
 	if !r.Has("ttl") {
 		return 0, nil
@@ -82,8 +82,8 @@ func (x *expiryQueue) setDeadlineLocked(e *kv.Entry) {
 	x.keys.Set(e.Key, time.UnixMilli(e.Expires), e.ModifyIndex)
 }
 
-// loadExpiringKeys adds all keys with a TTL to the queue. It can be slow and must not delay commits. Keys that were changed or
-// deleted in the meantime may stay in the queue; deleting them is then a no-op.
+// loadExpiringKeys adds all keys with a TTL to the queue. It can be slow and must not delay commits. Keys that were
+// changed or deleted in the meantime may stay in the queue; deleting them is then a no-op.
 func (x *expiryQueue) loadExpiringKeys(ctx context.Context, tx *store.Txn) error {
 	all, err := kv.ListExpiring(ctx, tx)
 	if err != nil {

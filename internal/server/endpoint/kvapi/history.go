@@ -66,7 +66,8 @@ type deletedKey struct {
 	keyVersion
 }
 
-// handleListDeletedKeys returns the keys below a prefix that were deleted and can be restored, the latest deletion first.
+// handleListDeletedKeys returns the keys below a prefix that were deleted and can be restored, the latest deletion
+// first.
 func (a *kvAPI) handleListDeletedKeys(ctx context.Context, r *httpapi.Request, prefix string) (*httpapi.Response, error) {
 	auth, err := a.Authz.Resolve(ctx, r.Options.Token)
 	if err != nil {

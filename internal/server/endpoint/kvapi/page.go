@@ -115,8 +115,8 @@ func (a *kvAPI) handleListWrittenSince(ctx context.Context, r *httpapi.Request, 
 // no key is shown.
 const hiddenPrefix = "\x00"
 
-// authorizeListAndBuildFilter returns the prefix to list and a filter for the keys that the token is allowed to read; the filter is
-// nil if it can read all of them. It fails if listing itself is denied.
+// authorizeListAndBuildFilter returns the prefix to list and a filter for the keys that the token is allowed to read;
+// the filter is nil if it can read all of them. It fails if listing itself is denied.
 func (a *kvAPI) authorizeListAndBuildFilter(r *httpapi.Request, auth authz.Authorizer, prefix string) (string, func(key string) bool, error) {
 	switch {
 	case a.ListPolicy && !auth.Allow(authz.Key, prefix, authz.List):

@@ -27,7 +27,8 @@ import (
 type GuardConfig struct {
 	// Datacenter is the name of the local datacenter.
 	Datacenter string
-	// DB and Applier are the state and the log of the local server. If they are nil, pins last only as long as the Guard.
+	// DB and Applier are the state and the log of the local server. If they are nil, pins last only as long as the
+	// Guard.
 	DB      *store.DB
 	Applier endpoint.Applier
 	Logger  *slog.Logger
@@ -59,9 +60,9 @@ func NewGuard(cfg GuardConfig) *Guard {
 	return &Guard{cfg: cfg, unstored: map[string]lineage.Pin{}, foreign: map[string]foreignResponse{}}
 }
 
-// PinningTransport returns a transport for leader tasks that store what they read. A request with the parameter dc fails with a
-// api.ForeignError unless the pinned cluster serves it. The transport stores the source's lineage before it returns a response,
-// so no replica exists without its pin. Requests without dc pass through.
+// PinningTransport returns a transport for leader tasks that store what they read. A request with the parameter dc
+// fails with a api.ForeignError unless the pinned cluster serves it. The transport stores the source's lineage before
+// it returns a response, so no replica exists without its pin. Requests without dc pass through.
 func (g *Guard) PinningTransport(next client.Transport) client.Transport {
 	return &guardedTransport{g, next, true}
 }
@@ -121,8 +122,8 @@ func (g *Guard) Forward(ctx context.Context, datacenter string, req httpapi.Wire
 	return resp, nil
 }
 
-// withLineagePrecondition returns a copy of query that only the pinned cluster serves. Older versions ignore the precondition, so
-// it fails for a write to a datacenter that is known to be a foreign cluster of such a version.
+// withLineagePrecondition returns a copy of query that only the pinned cluster serves. Older versions ignore the
+// precondition, so it fails for a write to a datacenter that is known to be a foreign cluster of such a version.
 func (g *Guard) withLineagePrecondition(datacenter, method string, query url.Values) (url.Values, error) {
 	for _, f := range g.ForeignClusters() {
 		if f.Datacenter == datacenter && f.Found == "" && method != http.MethodGet {
@@ -138,8 +139,8 @@ func (g *Guard) withLineagePrecondition(datacenter, method string, query url.Val
 	return query, nil
 }
 
-// verifyResponseLineage fails if a response comes from a foreign cluster. Otherwise it returns the pin to store, or nil if there is nothing
-// to store. It reads the pin again, because that may have changed during a blocking query.
+// verifyResponseLineage fails if a response comes from a foreign cluster. Otherwise it returns the pin to store, or nil
+// if there is nothing to store. It reads the pin again, because that may have changed during a blocking query.
 func (g *Guard) verifyResponseLineage(datacenter string, status int, header http.Header) (*lineage.Pin, error) {
 	pin, stored, err := g.lookupPin(datacenter)
 	if err != nil {
@@ -169,7 +170,8 @@ func pinFromHeader(datacenter string, header http.Header) lineage.Pin {
 	return lineage.Pin{Datacenter: datacenter, Lineage: ids, Strict: len(ids) > 0 && format >= lineage.Format}
 }
 
-// lookupPin returns the pin of a datacenter, whose lineage is empty if there is none, and whether it is in the replicated state.
+// lookupPin returns the pin of a datacenter, whose lineage is empty if there is none, and whether it is in the
+// replicated state.
 func (g *Guard) lookupPin(datacenter string) (pin lineage.Pin, stored bool, err error) {
 	if g.cfg.DB != nil {
 		tx, _ := g.cfg.DB.Read()
@@ -205,7 +207,8 @@ func (g *Guard) storePin(ctx context.Context, c *lineage.Change) error {
 	return nil
 }
 
-// recordForeignCluster records that the cluster got has responded instead of pin, and returns the error. It logs each cluster once.
+// recordForeignCluster records that the cluster got has responded instead of pin, and returns the error. It logs each
+// cluster once.
 func (g *Guard) recordForeignCluster(pin, got lineage.Pin) error {
 	e := api.ForeignError{Datacenter: got.Datacenter, Pinned: pinnedClusterID(pin), Found: pinnedClusterID(got)}
 	if g.cfg.DB != nil {

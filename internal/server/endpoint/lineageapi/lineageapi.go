@@ -1,12 +1,12 @@
 // Package lineageapi keeps a cluster from replicating a datacenter that has become another cluster.
 //
-// Every request whose response is replicated or trusted passes through a [Guard]: ACL and configuration entry replication,
-// the CA, token resolution, forwarded writes and KV mirrors. The Guard adds the pinned lineage to the request as a
-// precondition. The server that evaluates the request checks it with [Precondition], and reports its own lineage, also with
-// errors. Each request is checked on its own, so it does not matter when the source changes.
+// Every request whose response is replicated or trusted passes through a [Guard]: ACL and configuration entry
+// replication, the CA, token resolution, forwarded writes and KV mirrors. The Guard adds the pinned lineage to the
+// request as a precondition. The server that evaluates the request checks it with [Precondition], and reports its own
+// lineage, also with errors. Each request is checked on its own, so it does not matter when the source changes.
 //
-// Limits: cluster IDs are public, so this protects against accidents, not against attackers. A source that runs an older
-// version reports no lineage and cannot be pinned. Consul has no such routes.
+// Limits: cluster IDs are public, so this protects against accidents, not against attackers. A source that runs an
+// older version reports no lineage and cannot be pinned. Consul has no such routes.
 package lineageapi
 
 import (
@@ -69,7 +69,8 @@ type Config struct {
 	Guard *Guard
 	// API is the HTTP API of the agent, without a Guard or a default token.
 	API client.Transport
-	// ResolvesInPrimary reports whether this server resolves a token in the primary datacenter, because it has no replica of it.
+	// ResolvesInPrimary reports whether this server resolves a token in the primary datacenter, because it has no
+	// replica of it.
 	ResolvesInPrimary func(token string) bool
 }
 
@@ -88,8 +89,8 @@ func New(d endpoint.Deps, c Config) endpoint.Endpoint {
 	}}
 }
 
-// handleListSuspendedSources lists the sources that are foreign clusters. Like /v1/acl/replication, it needs no token: in this situation there
-// may be no token that can be resolved.
+// handleListSuspendedSources lists the sources that are foreign clusters. Like /v1/acl/replication, it needs no token:
+// in this situation there may be no token that can be resolved.
 func (a *lineageAPI) handleListSuspendedSources(context.Context, *httpapi.Request) (*httpapi.Response, error) {
 	return &httpapi.Response{Body: a.Guard.ForeignClusters()}, nil
 }

@@ -75,8 +75,8 @@ type peerAddressFilter struct {
 	lookupIP func(ctx context.Context, network, host string) ([]netip.Addr, error)
 }
 
-// newPeerAddressFilter returns nil if the servers have loopback addresses themselves: then all clusters are on one host,
-// for a test.
+// newPeerAddressFilter returns nil if the servers have loopback addresses themselves: then all clusters are on one
+// host, for a test.
 func newPeerAddressFilter(a *peeringAPI) (*peerAddressFilter, error) {
 	isRemote := func(host string) bool {
 		ip, err := netip.ParseAddr(host)
@@ -190,8 +190,8 @@ func (f *peerAddressFilter) resolveAllowedHosts(ctx context.Context, hosts []str
 	return resolved
 }
 
-// resolveAllowedGateways returns the mesh gateways that l's peer has announced, with names resolved to IP addresses, and the
-// hosts that were ignored.
+// resolveAllowedGateways returns the mesh gateways that l's peer has announced, with names resolved to IP addresses,
+// and the hosts that were ignored.
 func (f *peerAddressFilter) resolveAllowedGateways(ctx context.Context, l *link) (_ []peering.Gateway, ignored []string) {
 	announced := l.remote.UsableGateways()
 	if f == nil {
@@ -238,8 +238,8 @@ func containsHost(addresses []string, host string) bool {
 	return slices.ContainsFunc(addresses, func(address string) bool { return hostFromAddress(address) == host })
 }
 
-// filterAnnouncedServers returns the announced servers of a peer that may replace the known ones. Names are kept, because their
-// addresses can change while there is no connection; dialServer checks them.
+// filterAnnouncedServers returns the announced servers of a peer that may replace the known ones. Names are kept,
+// because their addresses can change while there is no connection; dialServer checks them.
 func (f *peerAddressFilter) filterAnnouncedServers(announced, known []string) (allowed []string) {
 	for _, address := range announced {
 		host := hostFromAddress(address)

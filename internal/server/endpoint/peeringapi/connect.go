@@ -174,8 +174,8 @@ func (a *peeringAPI) dialAndServePeering(ctx context.Context, p *peering.Peering
 	})
 }
 
-// storePeerRootsAndAddresses stores the CA roots and addresses that the peer has sent. If from is nil, it rechecks the previous
-// ones.
+// storePeerRootsAndAddresses stores the CA roots and addresses that the peer has sent. If from is nil, it rechecks the
+// previous ones.
 func (a *peeringAPI) storePeerRootsAndAddresses(ctx context.Context, p *peering.Peering, l *link, from *peering.Cluster, addresses []string) {
 	filter, err := newPeerAddressFilter(a)
 	if err != nil {
@@ -296,12 +296,12 @@ func newRejectionWelcome(err error) *peerlink.Welcome {
 	return w
 }
 
-// errUnknownPeering does not terminate the caller's peering. A cluster that was rebuilt, or restored from an older snapshot,
-// has deleted nothing, and may get the peering back with the next restore.
+// errUnknownPeering does not terminate the caller's peering. A cluster that was rebuilt, or restored from an older
+// snapshot, has deleted nothing, and may get the peering back with the next restore.
 var errUnknownPeering = errors.New("the peering is unknown: it was deleted, or the cluster must be restored from a snapshot that has it")
 
-// authenticateOrRedeemToken returns the peering that a connection belongs to. If the Hello has a token's secret, the token is
-// redeemed.
+// authenticateOrRedeemToken returns the peering that a connection belongs to. If the Hello has a token's secret, the
+// token is redeemed.
 func (a *peeringAPI) authenticateOrRedeemToken(ctx context.Context, conn *peerlink.Conn, h *peerlink.Hello) (*peering.Peering, error) {
 	tx, _ := a.DB.Read()
 	all, table, err := peering.List(nil, tx)

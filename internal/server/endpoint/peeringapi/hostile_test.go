@@ -134,8 +134,8 @@ func TestImportedServicesAreLimited(t *testing.T) {
 	t.Error("there was no limit")
 }
 
-// TestUntrustedClientsLearnNothing connects to a cluster with a certificate of its own, knowing all that former peers know: the ID of
-// the peering and the names of the clusters.
+// TestUntrustedClientsLearnNothing connects to a cluster with a certificate of its own, knowing all that former peers
+// know: the ID of the peering and the names of the clusters.
 func TestUntrustedClientsLearnNothing(t *testing.T) {
 	t.Parallel()
 	a, b, _, _ := newPeeredClusters(t)

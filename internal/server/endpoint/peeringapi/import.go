@@ -30,8 +30,8 @@ const (
 // maxPendingBytes is the approximate size of the changes in one write.
 const maxPendingBytes = 1 << 20
 
-// maxServiceBytes limits one imported service together with an update of it. A service is one row, which must fit into a log
-// entry when a snapshot is restored, and so must an update that removes all its instances.
+// maxServiceBytes limits one imported service together with an update of it. A service is one row, which must fit into
+// a log entry when a snapshot is restored, and so must an update that removes all its instances.
 const maxServiceBytes = 30 << 20
 
 // maxUpdatesPerService limits the updates of one service in a message, because merging each costs as much as all

@@ -99,9 +99,9 @@ func (l *linkSet) waitForLeadership(ctx context.Context) {
 	}
 }
 
-// replaceAndRunLink calls f for a peering's connection, after closing any previous connection of the same peering. f's context is
-// canceled when the connection closes, leadership is lost or ctx is canceled. replaceAndRunLink fails with errNotLeader if this
-// server is not the leader.
+// replaceAndRunLink calls f for a peering's connection, after closing any previous connection of the same peering. f's
+// context is canceled when the connection closes, leadership is lost or ctx is canceled. replaceAndRunLink fails with
+// errNotLeader if this server is not the leader.
 func (l *linkSet) replaceAndRunLink(ctx context.Context, peeringID string, newLink *link, f func(context.Context) error) error {
 	newLink.done = make(chan struct{})
 	var leaderCtx context.Context

@@ -62,7 +62,8 @@ func (a *peeringAPI) newPeerDialer(p *peering.Peering) peerlink.Dialer {
 	}
 }
 
-// dialLocalMeshGateway connects to a mesh gateway of this cluster, which selects the server by the name in the TLS handshake.
+// dialLocalMeshGateway connects to a mesh gateway of this cluster, which selects the server by the name in the TLS
+// handshake.
 func (a *peeringAPI) dialLocalMeshGateway(ctx context.Context) (net.Conn, error) {
 	tx, _ := a.DB.Read()
 	all, err := peering.LANGateways(nil, tx)
@@ -112,8 +113,8 @@ func (a *peeringAPI) dialWithToken(ctx context.Context, p *peering.Peering, h pe
 	}
 }
 
-// handleListGatewayForwardTargets returns the addresses to which mesh gateways forward peering connections, by TLS server
-// name. There are none unless the mesh is configured to peer through gateways.
+// handleListGatewayForwardTargets returns the addresses to which mesh gateways forward peering connections, by TLS
+// server name. There are none unless the mesh is configured to peer through gateways.
 func (a *peeringAPI) handleListGatewayForwardTargets(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
 	if err := a.requirePeeringAccess(ctx, r, authz.Read); err != nil {
 		return nil, err
@@ -136,8 +137,8 @@ func (a *peeringAPI) handleListGatewayForwardTargets(ctx context.Context, r *htt
 	if err != nil {
 		return nil, err
 	}
-	// Other clusters choose their names and addresses, and any client can connect to a gateway. So a name belongs to the first
-	// cluster that has it, in any letter case, and never leads into this one.
+	// Other clusters choose their names and addresses, and any client can connect to a gateway. So a name belongs to
+	// the first cluster that has it, in any letter case, and never leads into this one.
 	add := func(name string, addresses []string) {
 		if name = strings.ToLower(name); all[name] == nil && !strings.EqualFold(name, localCluster.ServerName) {
 			all[name] = append([]string{}, filter.resolveAllowedServers(ctx, addresses)...)

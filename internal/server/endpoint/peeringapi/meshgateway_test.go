@@ -96,7 +96,8 @@ func TestThroughMeshGateways(t *testing.T) {
 	}
 }
 
-// TestServersOfHostileClusters checks where mesh gateways pass connections if other clusters name this one, or each other.
+// TestServersOfHostileClusters checks where mesh gateways pass connections if other clusters name this one, or each
+// other.
 func TestServersOfHostileClusters(t *testing.T) {
 	t.Parallel()
 	a := startCluster(t, "dc1", idA, authz.Open{})

@@ -50,7 +50,8 @@ type Config struct {
 	// Servers returns the addresses at which peers reach this cluster's servers, the leader first, and the leader's
 	// address, or "" if there is no leader. It must not block.
 	Servers func() (addresses []string, leader string)
-	// Host is the IP address of this server for the agents of its cluster. It is known even if no server has a port for other clusters.
+	// Host is the IP address of this server for the agents of its cluster. It is known even if no server has a port for
+	// other clusters.
 	Host string
 	// Domains are the DNS domains of this cluster. A peer must not name hosts in them.
 	Domains []string
@@ -233,8 +234,8 @@ func (a *peeringAPI) handleGetPeering(ctx context.Context, r *httpapi.Request) (
 	return &httpapi.Response{Meta: &meta, Body: found}, err
 }
 
-// handleMarkPeeringDeleted marks the peering as deleted. The leader task notifies the peer, and then removes the imported
-// services and the peering.
+// handleMarkPeeringDeleted marks the peering as deleted. The leader task notifies the peer, and then removes the
+// imported services and the peering.
 func (a *peeringAPI) handleMarkPeeringDeleted(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
 	if err := a.requirePeeringAccess(ctx, r, authz.Write); err != nil {
 		return nil, err
@@ -272,8 +273,9 @@ func (a *peeringAPI) updatePeering(ctx context.Context, name, id string, edit fu
 	})
 }
 
-// applyPeeringChangeCAS writes the change that decide returns for the current row of a peering, which is nil if there is none. It calls decide
-// again if the row has changed in the meantime, and writes nothing if decide returns nil. decide does not set Name and Was.
+// applyPeeringChangeCAS writes the change that decide returns for the current row of a peering, which is nil if there
+// is none. It calls decide again if the row has changed in the meantime, and writes nothing if decide returns nil.
+// decide does not set Name and Was.
 func (a *peeringAPI) applyPeeringChangeCAS(ctx context.Context, name string, decide func(old *peering.Peering) (*peering.Change, error)) error {
 	for {
 		tx, _ := a.DB.Read()

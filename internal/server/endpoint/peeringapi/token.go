@@ -23,8 +23,8 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/lazyregexp"
 )
 
-// peeringToken is the content of a peering token, which is this struct as base64-encoded JSON. The fields match Consul's
-// tokens.
+// peeringToken is the content of a peering token, which is this struct as base64-encoded JSON. The fields match
+// Consul's tokens.
 type peeringToken struct {
 	CA                    []string
 	ManualServerAddresses []string

@@ -158,9 +158,9 @@ func (a *preparedQueryAPI) handleDeleteQuery(ctx context.Context, r *httpapi.Req
 	return &httpapi.Response{}, a.replaceOrDeleteQuery(ctx, r, &preparedquery.Query{ID: r.PathValue("id")})
 }
 
-// replaceOrDeleteQuery overwrites an existing query or, if row has no definition, deletes it. The log entry contains the ModifyIndex
-// of the version that was authorized, so that it does not affect a query that was renamed or deleted meanwhile. If the
-// request has the parameter cas, the query must have this ModifyIndex.
+// replaceOrDeleteQuery overwrites an existing query or, if row has no definition, deletes it. The log entry contains
+// the ModifyIndex of the version that was authorized, so that it does not affect a query that was renamed or deleted
+// meanwhile. If the request has the parameter cas, the query must have this ModifyIndex.
 func (a *preparedQueryAPI) replaceOrDeleteQuery(ctx context.Context, r *httpapi.Request, row *preparedquery.Query) error {
 	auth, err := a.Authz.Resolve(ctx, r.Options.Token)
 	if err != nil {
@@ -238,7 +238,8 @@ func (a *preparedQueryAPI) buildAuthorizedRow(ctx context.Context, r *httpapi.Re
 	}
 }
 
-// authorizeQueryOverwrite fails with failure.PermissionDenied unless the token is allowed to overwrite or delete a query.
+// authorizeQueryOverwrite fails with failure.PermissionDenied unless the token is allowed to overwrite or delete a
+// query.
 func (a *preparedQueryAPI) authorizeQueryOverwrite(ctx context.Context, auth authz.Authorizer, q *preparedquery.Query) error {
 	switch {
 	case q.Name == "" && !q.Template:
@@ -250,8 +251,8 @@ func (a *preparedQueryAPI) authorizeQueryOverwrite(ctx context.Context, auth aut
 	}
 }
 
-// authorizeSessionWrite fails with failure.PermissionDenied unless the token can write a session, which owns the unnamed
-// queries bound to it. Their IDs are no proof of ownership: every client that executes a query knows its ID.
+// authorizeSessionWrite fails with failure.PermissionDenied unless the token can write a session, which owns the
+// unnamed queries bound to it. Their IDs are no proof of ownership: every client that executes a query knows its ID.
 func (a *preparedQueryAPI) authorizeSessionWrite(ctx context.Context, auth authz.Authorizer, sessionID string) error {
 	var s *session.Session
 	_, err := a.Reader.Read(ctx, query.Options{}, func(_ store.WatchSet, tx *store.Txn) (res query.Result, err error) {

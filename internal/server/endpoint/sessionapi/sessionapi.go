@@ -104,7 +104,8 @@ func (a *sessionAPI) handleRenewSession(ctx context.Context, r *httpapi.Request)
 	return nil, failure.Newf(failure.NotFound, "Session id '%s' not found", r.PathValue("id"))
 }
 
-// lookupWritableSession returns the session in the path if the token is allowed to write it, or nil if it does not exist.
+// lookupWritableSession returns the session in the path if the token is allowed to write it, or nil if it does not
+// exist.
 func (a *sessionAPI) lookupWritableSession(ctx context.Context, r *httpapi.Request) (s *session.Session, err error) {
 	id := r.PathValue("id")
 	if id == "" {

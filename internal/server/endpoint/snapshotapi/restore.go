@@ -132,17 +132,18 @@ func (a *snapshotAPI) restoreFromUpload(ctx context.Context, from *upload) error
 // covers the writes that a lost cluster accepted after it saved the snapshot.
 const indexJump = 1_000_000_000
 
-// minRestoreIndexAt returns a lower bound for the index of a restore at the given time: 100,000 for each second since 2026. The
-// jump alone is too short if the lost cluster had itself been restored after it saved the snapshot. The limit keeps a wrong
-// clock from using up the indexes.
+// minRestoreIndexAt returns a lower bound for the index of a restore at the given time: 100,000 for each second since
+// 2026. The jump alone is too short if the lost cluster had itself been restored after it saved the snapshot. The limit
+// keeps a wrong clock from using up the indexes.
 func minRestoreIndexAt(now time.Time) store.Index {
 	const perSecond, limit = 100_000, 1 << 52
 	seconds := now.Unix() - time.Date(2026, time.January, 1, 0, 0, 0, 0, time.UTC).Unix()
 	return store.Index(min(max(seconds, 0), limit/perSecond) * perSecond)
 }
 
-// raiseIndexesAfterRecovery is the leader task that treats a recovery from raft/peers.json as a restore. The surviving servers may lack
-// writes that clients have seen, so their indexes must not be used again, and agents must resynchronize.
+// raiseIndexesAfterRecovery is the leader task that treats a recovery from raft/peers.json as a restore. The surviving
+// servers may lack writes that clients have seen, so their indexes must not be used again, and agents must
+// resynchronize.
 func (a *snapshotAPI) raiseIndexesAfterRecovery(ctx context.Context) error {
 	generation := a.Recovery()
 	if generation == 0 {
@@ -170,8 +171,8 @@ func (a *snapshotAPI) raiseIndexesAfterRecovery(ctx context.Context) error {
 // busyTimeout is how long a restore entry waits for capacity among the writes in flight.
 const busyTimeout = time.Minute
 
-// applyRetryingIfRateLimited applies an entry, and retries while too many bytes are waiting for the log. A few large rows are enough
-// for that.
+// applyRetryingIfRateLimited applies an entry, and retries while too many bytes are waiting for the log. A few large
+// rows are enough for that.
 func (a *snapshotAPI) applyRetryingIfRateLimited(ctx context.Context, typ uint8, body codec.Message) error {
 	retry, deadline := backoff.New(10*time.Millisecond, 200*time.Millisecond), time.Now().Add(busyTimeout)
 	for {

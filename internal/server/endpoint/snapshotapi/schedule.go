@@ -15,8 +15,8 @@ import (
 // schedulePath is the route that describes the scheduled snapshots. Consul has no such route.
 const schedulePath = "/v1/ctl/snapshots"
 
-// scheduleStatus is the response of schedulePath. Durations are in seconds, as measured by the leader, so that the clock of
-// the client does not matter.
+// scheduleStatus is the response of schedulePath. Durations are in seconds, as measured by the leader, so that the
+// clock of the client does not matter.
 type scheduleStatus struct {
 	// Enabled is false if no snapshots are scheduled; then the other fields are empty.
 	Enabled bool
@@ -70,7 +70,8 @@ func (a *snapshotAPI) backupClusterInfo() backup.Cluster {
 	tx, _ := a.DB.Read()
 	info, _ := clusterinfo.Get(nil, tx) // without an ID, no snapshot is removed
 	c := backup.Cluster{ID: info.ID}
-	// Only the first restore of a rebuilt cluster causes a snapshot. One after each restore would rotate good ones away.
+	// Only the first restore of a rebuilt cluster causes a snapshot. One after each restore would rotate good ones
+	// away.
 	if len(info.Ancestors) > 0 {
 		c.MinIndex = indexJump
 	}

@@ -93,8 +93,8 @@ func (a *snapshotAPI) routes() []httpapi.Route {
 	}
 }
 
-// leaderUnlessStaleAllowed returns where a snapshot is taken: on any server if the client accepts stale state, otherwise on the
-// leader.
+// leaderUnlessStaleAllowed returns where a snapshot is taken: on any server if the client accepts stale state,
+// otherwise on the leader.
 func leaderUnlessStaleAllowed(r *httpapi.Request) httpapi.Placement {
 	if r.Has("any") {
 		return httpapi.Server

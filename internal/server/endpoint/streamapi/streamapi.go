@@ -186,8 +186,8 @@ func (a *API) isLocalDatacenter(dc string) bool {
 	return dc == "" || strings.EqualFold(dc, a.Local.Datacenter())
 }
 
-// validateTokenIfLocalDC fails if a request's token is invalid. A token for another datacenter may be valid only there, so a
-// server there checks it.
+// validateTokenIfLocalDC fails if a request's token is invalid. A token for another datacenter may be valid only there,
+// so a server there checks it.
 func (a *API) validateTokenIfLocalDC(ctx context.Context, req *Request) error {
 	if !a.isLocalDatacenter(req.Datacenter) {
 		return nil

@@ -173,7 +173,8 @@ func parseProxySettings(s *catalog.Service) (p proxySettings) {
 	return p
 }
 
-// addDeclaredUpstreams adds the connections that proxies declare as upstreams: the service's own, and those that lead to it.
+// addDeclaredUpstreams adds the connections that proxies declare as upstreams: the service's own, and those that lead
+// to it.
 func (r *topologyReader) addDeclaredUpstreams() error {
 	services, res, err := catalog.Services(r.ws, r.tx)
 	if err != nil {
@@ -202,8 +203,8 @@ func (r *topologyReader) addDeclaredUpstreams() error {
 	return nil
 }
 
-// addUpstreamConnections adds the connections for a proxy's upstream: one for each service that it routes to. Without a proxy,
-// they are the connections that the service could make. Connections between other services are left out.
+// addUpstreamConnections adds the connections for a proxy's upstream: one for each service that it routes to. Without a
+// proxy, they are the connections that the service could make. Connections between other services are left out.
 func (r *topologyReader) addUpstreamConnections(u upstream, proxy *catalog.Service) error {
 	from := r.service
 	if proxy != nil && !strings.EqualFold(proxy.Destination, r.service) {
@@ -373,7 +374,8 @@ func (r *topologyReader) loadServiceInstances(name string) (*serviceInstances, e
 	return s, err
 }
 
-// readTerminatingGateways returns the instances of the terminating gateways that lead to a service, and adds their names to s.
+// readTerminatingGateways returns the instances of the terminating gateways that lead to a service, and adds their
+// names to s.
 func (r *topologyReader) readTerminatingGateways(service string, s *serviceInstances) (all []catalog.Health, err error) {
 	names, index, err := gateway.GatewaysForService(r.ws, r.tx, entry.KindTerminatingGateway, service)
 	r.index, s.terminatingGateways = max(r.index, index), names

@@ -11,8 +11,8 @@ type Topology struct {
 	Service string
 	// Proxies are the instances through which the service participates in the mesh.
 	Proxies []Proxy
-	// Connections contains the inbound connections, then the outbound ones. In each group, those declared as upstreams come
-	// first, and the last one is for all services that no other connection names.
+	// Connections contains the inbound connections, then the outbound ones. In each group, those declared as upstreams
+	// come first, and the last one is for all services that no other connection names.
 	Connections []*Connection `json:"Calls"`
 	// Chains contains the discovery chains, by the name that the downstream uses: for the service, and for all
 	// upstreams in Calls whose name the token is allowed to read.

@@ -86,8 +86,8 @@ func (s *server) do(request, token string) *httptest.ResponseRecorder {
 	return w
 }
 
-// applyWrites performs writes in the short form of entries: "service NAME", "sidecar NAME UPSTREAMS", "native NAME", "gateway NAME KIND",
-// "critical NAME" for its sidecar, "failing NAME" or the JSON of a configuration entry.
+// applyWrites performs writes in the short form of entries: "service NAME", "sidecar NAME UPSTREAMS", "native NAME",
+// "gateway NAME KIND", "critical NAME" for its sidecar, "failing NAME" or the JSON of a configuration entry.
 func (s *server) applyWrites(writes ...string) {
 	s.t.Helper()
 	for _, text := range writes {

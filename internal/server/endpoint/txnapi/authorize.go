@@ -97,8 +97,9 @@ func (p *authorizedTxn) authorizeKVOp(opIndex int) error {
 	return nil
 }
 
-// authorizeCatalogRead authorizes the read of a node, service or check. A node that is requested by name is treated like a key.
-// The owner of other objects is known only if they exist, so one that the token cannot read is reported as missing.
+// authorizeCatalogRead authorizes the read of a node, service or check. A node that is requested by name is treated
+// like a key. The owner of other objects is known only if they exist, so one that the token cannot read is reported as
+// missing.
 func (p *authorizedTxn) authorizeCatalogRead(tx *store.Txn, opIndex int) error {
 	o := p.requested[opIndex]
 	if validateCatalogOp(o) != nil {
@@ -118,8 +119,8 @@ func (p *authorizedTxn) authorizeCatalogRead(tx *store.Txn, opIndex int) error {
 	return err
 }
 
-// replaceReadWithNotFound replaces a read with one that fails when it runs, like the read of a missing object: an up-front rejection
-// could be told apart by the errors of the other operations.
+// replaceReadWithNotFound replaces a read with one that fails when it runs, like the read of a missing object: an
+// up-front rejection could be told apart by the errors of the other operations.
 func (p *authorizedTxn) replaceReadWithNotFound(opIndex int) {
 	p.ops[opIndex] = &txn.Op{
 		On:   txn.Node,

@@ -39,8 +39,8 @@ type operation struct {
 	}
 }
 
-// decodeOperations decodes the operations of a request. It fails with failure.TooLarge if there are more than MaxOps, without
-// keeping the others in memory.
+// decodeOperations decodes the operations of a request. It fails with failure.TooLarge if there are more than MaxOps,
+// without keeping the others in memory.
 func (a *txnAPI) decodeOperations(body []byte) ([]operation, error) {
 	d := json.NewDecoder(bytes.NewReader(body))
 	d.DisallowUnknownFields()
@@ -85,8 +85,8 @@ func wrapParseError(err error) error {
 	return failure.Newf(failure.BadRequest, "Failed to parse body: %w", err)
 }
 
-// leaderUnlessReadOnly returns where a transaction runs: on any server if it is read-only, otherwise on the leader. Any server
-// rejects a body that cannot be parsed.
+// leaderUnlessReadOnly returns where a transaction runs: on any server if it is read-only, otherwise on the leader. Any
+// server rejects a body that cannot be parsed.
 func (a *txnAPI) leaderUnlessReadOnly(r *httpapi.Request) httpapi.Placement {
 	ops, _ := a.decodeOperations(r.Body)
 	for i := range ops {

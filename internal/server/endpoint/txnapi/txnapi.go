@@ -98,8 +98,8 @@ func (a *txnAPI) handleApplyTxn(ctx context.Context, r *httpapi.Request) (*httpa
 	return &httpapi.Response{Body: txnResponse{Results: shown}}, nil
 }
 
-// authorizeAndApplyTxn authorizes and applies operations. Its result is a []txn.Result. It fails with txn.Errors if operations were
-// rejected or failed.
+// authorizeAndApplyTxn authorizes and applies operations. Its result is a []txn.Result. It fails with txn.Errors if
+// operations were rejected or failed.
 func (a *txnAPI) authorizeAndApplyTxn(ctx context.Context, auth authz.Authorizer, scope *catalog.Scope, ops []*txn.Op) (any, error) {
 	var p *authorizedTxn
 	// A stale read is enough, because Apply checks the scope again.

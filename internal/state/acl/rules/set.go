@@ -57,9 +57,9 @@ type ruleIndex struct {
 	fold bool
 }
 
-// hasCaseInsensitiveNames reports whether the names of a resource are case-insensitive. It must be true wherever the store folds case.
-// Otherwise another spelling reaches the same object without matching the rule that protects it. Agent and session rules
-// name nodes.
+// hasCaseInsensitiveNames reports whether the names of a resource are case-insensitive. It must be true wherever the
+// store folds case. Otherwise another spelling reaches the same object without matching the rule that protects it.
+// Agent and session rules name nodes.
 func hasCaseInsensitiveNames(r authz.Resource) bool { return r != authz.Key && r != authz.Event }
 
 func newRuleIndex(foldCase bool) *ruleIndex {
@@ -187,8 +187,8 @@ func (n *ruleIndex) longestPrefixGrant(name string) (grant, bool) {
 	return grant{}, false
 }
 
-// effectiveLevel returns the level that has effect for an access to a resource, and the grant with its rule. The grant is zero
-// if there is no rule.
+// effectiveLevel returns the level that has effect for an access to a resource, and the grant with its rule. The grant
+// is zero if there is no rule.
 //
 // A write to a service or its intentions must also be allowed by the rules that match the name in its exact case.
 // Certificates and the sources of intentions are case-sensitive, so a token for "web" must not be able to act as "WEB",

@@ -32,8 +32,8 @@ type Change struct {
 	Entry      entry.Entry
 }
 
-// Reconcile returns the gateways and routes whose status is not the stored one, and the BoundAPIGateways that differ from the
-// stored ones. It does not modify entries of the source. Conditions that did not change keep their time.
+// Reconcile returns the gateways and routes whose status is not the stored one, and the BoundAPIGateways that differ
+// from the stored ones. It does not modify entries of the source. Conditions that did not change keep their time.
 func Reconcile(src Source, datacenter string, now time.Time) []Change {
 	u := &reconciler{Source: src, chains: discochain.NewChecker(src, datacenter), now: now, gateways: map[string]*gateway{}, protocols: map[string]string{}}
 	for _, e := range src.List(entry.KindAPIGateway) {
@@ -237,7 +237,8 @@ func (u *reconciler) serviceProtocol(service string) string {
 	return p
 }
 
-// bindToListeners binds a route to the listener that parent names, or to all that fit if it names none. It fails if there is none.
+// bindToListeners binds a route to the listener that parent names, or to all that fit if it names none. It fails if
+// there is none.
 func (g *gateway) bindToListeners(r *route, parent entry.Reference, routeAccepted bool) error {
 	failed := fmt.Errorf("failed to bind route %s to gateway %s with listener '%s'", r.ref.Name, g.Name, parent.SectionName)
 	bound := false

@@ -53,8 +53,8 @@ func Dump(t testing.TB, db *store.DB) []byte {
 	return out.Bytes()
 }
 
-// Restore restores a result of Dump through the log, with all entries at one position. It sets the identity and the number
-// of entries in r, and returns the error of the last entry.
+// Restore restores a result of Dump through the log, with all entries at one position. It sets the identity and the
+// number of entries in r, and returns the error of the last entry.
 func Restore(t testing.TB, db *store.DB, position uint64, backup []byte, r store.Replace) error {
 	t.Helper()
 	r.Restore, r.Entries = "test", 0
@@ -71,8 +71,8 @@ func Restore(t testing.TB, db *store.DB, position uint64, backup []byte, r store
 	return err
 }
 
-// CheckDeterminism applies log to two states, entry by entry and as a whole, and restores a third state from a snapshot. It
-// fails the test unless all three are equal, byte for byte.
+// CheckDeterminism applies log to two states, entry by entry and as a whole, and restores a third state from a
+// snapshot. It fails the test unless all three are equal, byte for byte.
 func CheckDeterminism(t testing.TB, log []store.Entry, modules ...store.Module) {
 	t.Helper()
 	one, all, restored := Open(t, modules...), Open(t, modules...), Open(t, modules...)

@@ -29,7 +29,8 @@ type absentKeyWatches struct {
 	channels map[bucket]chan struct{}
 }
 
-// watchKeyInsertion returns a channel that is closed when key is inserted into an index, even if that has already happened.
+// watchKeyInsertion returns a channel that is closed when key is inserted into an index, even if that has already
+// happened.
 func (db *DB) watchKeyInsertion(x *index, key []byte) <-chan struct{} {
 	a, b := &db.absent, bucketOf(x, key)
 	a.mu.Lock()

@@ -23,8 +23,8 @@ type Txn struct {
 type Iterator interface {
 	// Next returns the next row, and nil at the end.
 	Next() any
-	// WatchCh returns a channel that is closed when the rows change over which the iterator was created. If it is the same in two
-	// states, their rows are the same. It is nil for the iterators of LowerBound.
+	// WatchCh returns a channel that is closed when the rows change over which the iterator was created. If it is the
+	// same in two states, their rows are the same. It is nil for the iterators of LowerBound.
 	WatchCh() <-chan struct{}
 }
 
@@ -56,8 +56,8 @@ func (tx *Txn) treeForReading(x *index) *tree {
 	return tx.trees[x.tree]
 }
 
-// First returns the first row with the given key in an index, and nil if there is none. Without args it returns the first row of the
-// index. A name that ends in "_prefix" searches for keys that begin with the given one.
+// First returns the first row with the given key in an index, and nil if there is none. Without args it returns the
+// first row of the index. A name that ends in "_prefix" searches for keys that begin with the given one.
 func (tx *Txn) First(table, index string, args ...any) (any, error) {
 	s, key, err := tx.resolveLookup(table, index, args)
 	if err != nil {
@@ -104,7 +104,8 @@ func (tx *Txn) FirstWatch(table, index string, args ...any) (<-chan struct{}, an
 	return watchPrefix(root, key), firstRow(root.Prefix(key)), nil
 }
 
-// Get returns the rows whose keys in an index begin with the given one, in the order of the keys. Without args it returns all.
+// Get returns the rows whose keys in an index begin with the given one, in the order of the keys. Without args it
+// returns all.
 func (tx *Txn) Get(table, index string, args ...any) (Iterator, error) {
 	s, key, err := tx.resolveLookup(table, index, args)
 	if err != nil {
@@ -123,8 +124,8 @@ func (tx *Txn) LowerBound(table, index string, args ...any) (Iterator, error) {
 	return &rowIterator{it: tx.treeForReading(s.index).LowerBound(key)}, nil
 }
 
-// LongestPrefix returns the row whose key in a unique index is the longest one with which the given key begins, and nil if there is
-// none.
+// LongestPrefix returns the row whose key in a unique index is the longest one with which the given key begins, and nil
+// if there is none.
 func (tx *Txn) LongestPrefix(table, index string, args ...any) (any, error) {
 	s, key, err := tx.resolveLookup(table, index, args)
 	if err != nil {

@@ -30,7 +30,8 @@ type Index struct {
 	AllowMissing bool
 	// Unique means that no two rows have the same key.
 	Unique bool
-	// Indexer returns the keys. It is a SingleIndexer or a MultiIndexer, and also a PrefixIndexer if rows are searched by prefix.
+	// Indexer returns the keys. It is a SingleIndexer or a MultiIndexer, and also a PrefixIndexer if rows are searched
+	// by prefix.
 	Indexer Indexer
 }
 
@@ -114,8 +115,8 @@ func newTable(t *Table, firstTree int) (*table, error) {
 	return c, nil
 }
 
-// rowKeys returns the keys of a row in an index. Those of an index that is not unique end in the row's id, so that each key in the
-// tree belongs to one row.
+// rowKeys returns the keys of a row in an index. Those of an index that is not unique end in the row's id, so that each
+// key in the tree belongs to one row.
 func (x *index) rowKeys(row any, id []byte) (keys [][]byte, err error) {
 	var ok bool
 	switch indexer := x.Indexer.(type) {

@@ -175,8 +175,8 @@ func FuzzLikeMemdb(f *testing.F) {
 	f.Fuzz(func(t *testing.T, seed uint64) { compareWithMemdb(t, seed, new(wakeupCounts)) })
 }
 
-// compareWithMemdb makes random transactions here and in go-memdb. Both must return the same rows, at any time and in old snapshots. The
-// channel of a watched result must be closed by the commit that changes the result.
+// compareWithMemdb makes random transactions here and in go-memdb. Both must return the same rows, at any time and in
+// old snapshots. The channel of a watched result must be closed by the commit that changes the result.
 func compareWithMemdb(t *testing.T, seed uint64, c *wakeupCounts) {
 	t.Helper()
 	type watch struct {
@@ -404,7 +404,8 @@ func TestNewKeysWakeNoReaderOfAnotherTable(t *testing.T) {
 	}
 }
 
-// TestReadersMissNoNewKey has a reader wait for each key in turn while they are inserted. If it missed one, it would wait endlessly.
+// TestReadersMissNoNewKey has a reader wait for each key in turn while they are inserted. If it missed one, it would
+// wait endlessly.
 func TestReadersMissNoNewKey(t *testing.T) {
 	db := openDB(t)
 	next := make(chan string)
@@ -454,8 +455,8 @@ func TestChannelsIdentifyRows(t *testing.T) {
 	}
 }
 
-// TestReadersMissNoChange has readers wait for each change of a row or prefix until they see the last one. If one missed a change, it
-// would wait endlessly.
+// TestReadersMissNoChange has readers wait for each change of a row or prefix until they see the last one. If one
+// missed a change, it would wait endlessly.
 func TestReadersMissNoChange(t *testing.T) {
 	const last = 3000
 	db := openDB(t)

@@ -14,7 +14,8 @@ import (
 
 var errTxnNotWritable = errors.New("the transaction cannot write, or has ended")
 
-// Change is a row that a transaction inserted, changed or deleted. Before is nil for a new row, After for a deleted one.
+// Change is a row that a transaction inserted, changed or deleted. Before is nil for a new row, After for a deleted
+// one.
 type Change struct {
 	Table         string
 	Before, After any
@@ -49,8 +50,8 @@ func (t *table) rowID(row any) ([]byte, error) {
 	return keys[0], nil
 }
 
-// Insert inserts a row, or replaces the row with the same id. The row must not be changed afterwards. If Insert fails, the transaction
-// must be aborted.
+// Insert inserts a row, or replaces the row with the same id. The row must not be changed afterwards. If Insert fails,
+// the transaction must be aborted.
 func (tx *Txn) Insert(table string, row any) error {
 	t, err := tx.writableTable(table)
 	if err != nil {

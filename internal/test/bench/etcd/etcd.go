@@ -18,8 +18,8 @@ import (
 	"google.golang.org/protobuf/encoding/protowire"
 )
 
-// ServerArgs returns the command line of the member at host, with its data in dir and its API at the address api. members are the
-// hosts of all members. All other settings are etcd's defaults.
+// ServerArgs returns the command line of the member at host, with its data in dir and its API at the address api.
+// members are the hosts of all members. All other settings are etcd's defaults.
 func ServerArgs(dir, api, host string, members []string) []string {
 	peerURL := func(host string) string { return "http://" + net.JoinHostPort(host, "2380") }
 	var cluster []string

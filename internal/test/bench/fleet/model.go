@@ -28,7 +28,8 @@ const (
 	pingBytes  = 34 // HTTP/2 ping and its ack
 )
 
-// expectedLoad returns the load of each of three servers with n client agents and w watches each, while nothing changes.
+// expectedLoad returns the load of each of three servers with n client agents and w watches each, while nothing
+// changes.
 func expectedLoad(n, w int) serverLoad {
 	t := gossip.DefaultTiming(gossip.LAN)
 	c := config.Default()

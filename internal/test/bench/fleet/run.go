@@ -30,8 +30,8 @@ import (
 type Config struct {
 	Binary string // path to the ctl binary
 	Dir    string // for the servers' data
-	// Agents are the numbers of client agents to measure, in ascending order: the cluster grows. Watches is the number of services
-	// that each of them watches, besides its own and one that all watch.
+	// Agents are the numbers of client agents to measure, in ascending order: the cluster grows. Watches is the number
+	// of services that each of them watches, besides its own and one that all watch.
 	Agents  []int
 	Watches int
 	// Processes starts the agents as real ctl processes, without watches. Run then measures only their startup and the
@@ -59,7 +59,8 @@ const (
 	atRest = "at rest"
 )
 
-// fleet is a running cluster. It implements routing.Source for all agents, because n lists of n members would be too large.
+// fleet is a running cluster. It implements routing.Source for all agents, because n lists of n members would be too
+// large.
 type fleet struct {
 	Config
 	procs   []*agentproc.Process

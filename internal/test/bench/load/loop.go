@@ -41,8 +41,8 @@ type Session interface {
 	Close()
 }
 
-// WithPrecedingRequest returns a dialer whose sessions send another request before each request, so that both count as one operation.
-// request appends the n-th of them to buf.
+// WithPrecedingRequest returns a dialer whose sessions send another request before each request, so that both count as
+// one operation. request appends the n-th of them to buf.
 func WithPrecedingRequest(dial Dialer, request func(buf []byte, n int) []byte) Dialer {
 	return func(address string, deadline time.Time) (Session, error) {
 		s, err := dial(address, deadline)
@@ -201,7 +201,8 @@ func Percentile(sorted []time.Duration, p int) time.Duration {
 	return sorted[max(0, (len(sorted)*p+99)/100-1)]
 }
 
-// RunParallel calls do for the numbers 0 to n-1, from at most workers goroutines at a time. It stops at the first error.
+// RunParallel calls do for the numbers 0 to n-1, from at most workers goroutines at a time. It stops at the first
+// error.
 func RunParallel(workers, n int, do func(i int) error) error {
 	group, failed := errgroup.WithContext(context.Background())
 	group.SetLimit(workers)

@@ -107,7 +107,8 @@ type result struct{ streams, connections, memory float64 }
 // has received a large TLS record needs 18 to 36 KiB more.
 const maxMemory = 32
 
-// checkGoals compares the medians of the built-in proxy with its goals. It must be at least as fast as HAProxy, if that was measured.
+// checkGoals compares the medians of the built-in proxy with its goals. It must be at least as fast as HAProxy, if that
+// was measured.
 func checkGoals(builtIn, haproxy []result) error {
 	median := func(all []result, of func(result) float64) float64 {
 		if len(all) == 0 {
@@ -132,8 +133,8 @@ func checkGoals(builtIn, haproxy []result) error {
 // spareConns is the number of connections that HAProxy allows besides the idle ones.
 const spareConns = 500
 
-// maxIdleConns returns how many idle connections the limit of open files allows: each process needs two files for a connection, and some
-// others. Go has raised the limit to the highest that is permitted.
+// maxIdleConns returns how many idle connections the limit of open files allows: each process needs two files for a
+// connection, and some others. Go has raised the limit to the highest that is permitted.
 func maxIdleConns() (int, error) {
 	var files syscall.Rlimit
 	if err := syscall.Getrlimit(syscall.RLIMIT_NOFILE, &files); err != nil {

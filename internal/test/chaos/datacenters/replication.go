@@ -153,8 +153,8 @@ func (s *replicatedWriter) listObjects(ctx context.Context, agent int) (map[obje
 	return out, nil
 }
 
-// checkReadYourWrites changes an object through each agent without a fault, and checks that the agent reads the new value
-// at once.
+// checkReadYourWrites changes an object through each agent without a fault, and checks that the agent reads the new
+// value at once.
 func (s *replicatedWriter) checkReadYourWrites(ctx context.Context) []workload.Violation {
 	for agent := range s.router.clusters[0].Len() {
 		o, value, done := s.changeRandomObject(ctx, agent)

@@ -33,8 +33,8 @@ type lock struct {
 	holders, waiters []*contender
 }
 
-// TestIntegrationHandovers takes many locks from their holders at the same time, and checks that no child overlaps with its
-// successor.
+// TestIntegrationHandovers takes many locks from their holders at the same time, and checks that no child overlaps with
+// its successor.
 func TestIntegrationHandovers(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, 3, 3)
@@ -165,8 +165,8 @@ func (c *cluster) disconnectAgent(t *testing.T, agent int, isolate bool) {
 	t.Cleanup(func() { must(t, c.Process(agent).Resume()) })
 }
 
-// checkOverlap reports an overlap, and returns the shortest time between the end of a holder and the start of the waiter that
-// needed its slot.
+// checkOverlap reports an overlap, and returns the shortest time between the end of a holder and the start of the
+// waiter that needed its slot.
 func (l *lock) checkOverlap(t *testing.T) time.Duration {
 	var ends, starts []time.Duration
 	for i := range l.holders {

@@ -17,8 +17,8 @@ import (
 	"github.com/ctl-sh/ctl/internal/test/testenv"
 )
 
-// TestIntegrationGeneratedClient generates a client for the whole API and builds scripts/tools/apiclient with it, which registers
-// a service and reads it back.
+// TestIntegrationGeneratedClient generates a client for the whole API and builds scripts/tools/apiclient with it, which
+// registers a service and reads it back.
 func TestIntegrationGeneratedClient(t *testing.T) {
 	testenv.Require(t, nil) // builds oapi-codegen
 	t.Parallel()

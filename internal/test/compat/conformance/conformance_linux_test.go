@@ -30,8 +30,8 @@ func TestMain(m *testing.M) {
 	os.Exit(m.Run())
 }
 
-// TestIntegrationOfficialClient runs each test in its own process and network namespace. Some have timeouts that are too short for
-// a busy host, so a failed test is retried while no other test runs.
+// TestIntegrationOfficialClient runs each test in its own process and network namespace. Some have timeouts that are
+// too short for a busy host, so a failed test is retried while no other test runs.
 func TestIntegrationOfficialClient(t *testing.T) {
 	s := prepareSuite(t)
 	var running sync.RWMutex

@@ -46,8 +46,8 @@ func (p *process) awaitRendered(t *testing.T, path string, want ...string) {
 	})
 }
 
-// TestIntegrationConsulTemplate tests docs/how-to/consul-template.md: the unmodified binary renders data from two datacenters and
-// watches it for changes.
+// TestIntegrationConsulTemplate tests docs/how-to/consul-template.md: the unmodified binary renders data from two
+// datacenters and watches it for changes.
 func TestIntegrationConsulTemplate(t *testing.T) {
 	dir := t.TempDir()
 	path := buildBinaries(t, dir, "consultemplate", "github.com/hashicorp/consul-template")

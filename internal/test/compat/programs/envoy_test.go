@@ -9,8 +9,8 @@ import (
 	"github.com/hashicorp/consul/api"
 )
 
-// TestIntegrationEnvoy connects two services through real Envoy proxies. Debian does not package Envoy, so if the binary is
-// missing, the test logs that and takes the same steps with the built-in proxy.
+// TestIntegrationEnvoy connects two services through real Envoy proxies. Debian does not package Envoy, so if the
+// binary is missing, the test logs that and takes the same steps with the built-in proxy.
 func TestIntegrationEnvoy(t *testing.T) {
 	_, noEnvoy := exec.LookPath("envoy")
 	if noEnvoy != nil {

@@ -37,9 +37,9 @@ const (
 	shortLeafTTL = 5 * time.Second
 )
 
-// TestIntegrationProxiesUnderFaults continuously queries MariaDB through a pair of proxies, over both long-lived and new
-// connections. Meanwhile the upstream's agent is killed and restarted, certificates are renewed before they expire, and
-// the root is rotated. No connection may break or be refused.
+// TestIntegrationProxiesUnderFaults continuously queries MariaDB through a pair of proxies, over both long-lived and
+// new connections. Meanwhile the upstream's agent is killed and restarted, certificates are renewed before they expire,
+// and the root is rotated. No connection may break or be refused.
 func TestIntegrationProxiesUnderFaults(t *testing.T) {
 	near, far := shared.client(), startClientAgent(t, "faults", nil)
 	database := newMySQL(t)

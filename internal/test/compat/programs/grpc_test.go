@@ -180,8 +180,9 @@ func (s steadyClient) awaitBackends(t *testing.T, instances ...grpcInstance) {
 	})
 }
 
-// TestIntegrationGRPC tests docs/how-to/grpc.md: unmodified gRPC applications reach each other by name without a proxy, intentions
-// apply per method, and no request fails while instances, certificates and the root certificate are replaced.
+// TestIntegrationGRPC tests docs/how-to/grpc.md: unmodified gRPC applications reach each other by name without a proxy,
+// intentions apply per method, and no request fails while instances, certificates and the root certificate are
+// replaced.
 func TestIntegrationGRPC(t *testing.T) {
 	dir := t.TempDir()
 	apps := []grpcApp{goApp(t, dir)}

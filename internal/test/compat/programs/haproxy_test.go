@@ -66,8 +66,8 @@ func backendServers(socket, backend string) (map[string]string, error) {
 	return out, nil
 }
 
-// TestIntegrationHAProxy tests docs/how-to/haproxy-by-dns.md: a backend tracks a service's SRV records and receives traffic while
-// instances are added, removed and put in maintenance mode.
+// TestIntegrationHAProxy tests docs/how-to/haproxy-by-dns.md: a backend tracks a service's SRV records and receives
+// traffic while instances are added, removed and put in maintenance mode.
 func TestIntegrationHAProxy(t *testing.T) {
 	const service, slots = "mysql", 10 // as on the page
 	client := shared.client()

@@ -502,9 +502,9 @@ func (p databasePair) primaryAndReplica() (primary, replica *database, err error
 	return nil, nil, err
 }
 
-// TestIntegrationPatroni tests docs/how-to/patroni.md: Patroni elects one of two databases. If the primary fails, the other takes
-// over and is discoverable, and the failed one returns as its replica. There are never two primaries, and no accepted
-// write is lost.
+// TestIntegrationPatroni tests docs/how-to/patroni.md: Patroni elects one of two databases. If the primary fails, the
+// other takes over and is discoverable, and the failed one returns as its replica. There are never two primaries, and
+// no accepted write is lost.
 func TestIntegrationPatroni(t *testing.T) {
 	testenv.RequireProgram(t, "patroni")
 	dig := testenv.RequireProgram(t, "dig")

@@ -38,8 +38,8 @@ func (p *process) discoveredTargets() (map[target]bool, error) {
 	return out, nil
 }
 
-// TestIntegrationPrometheus tests docs/how-to/prometheus.md: Prometheus service discovery tracks services using the page's
-// configuration and rules.
+// TestIntegrationPrometheus tests docs/how-to/prometheus.md: Prometheus service discovery tracks services using the
+// page's configuration and rules.
 func TestIntegrationPrometheus(t *testing.T) {
 	client, server := shared.client(), shared.agents[0]
 	dir := t.TempDir()

@@ -167,7 +167,8 @@ func (c *corpus) loadOperations(t *testing.T) {
 	slices.SortStableFunc(c.operations, func(a, b *operation) int { return literal(b) - literal(a) })
 }
 
-// loadPermissionSeeds adds the requests in permissions.txt as seeds, with the attacker owning the objects that they name.
+// loadPermissionSeeds adds the requests in permissions.txt as seeds, with the attacker owning the objects that they
+// name.
 func (c *corpus) loadPermissionSeeds(t *testing.T) {
 	names := regexp.MustCompile(`\b(web|db|ext|api|px|q1|deploy|disk|gw|sick|new|other)\b`)
 	others := strings.NewReplacer("n1", "victim-client", "/a/", "/attacker/", `"a/`, `"attacker/`, ":a/", ":attacker/",
@@ -232,7 +233,8 @@ func valuePoolKey(field string) string {
 	return field
 }
 
-// collectValue remembers a value for its field. A name is also split at its separators, as derived IDs consist of parts.
+// collectValue remembers a value for its field. A name is also split at its separators, as derived IDs consist of
+// parts.
 func (c *corpus) collectValue(field string, value any) {
 	pool, text := valuePoolKey(field), encodeJSON(value)
 	if !slices.ContainsFunc(c.values[pool], func(v any) bool { return encodeJSON(v) == text }) {

@@ -2,9 +2,9 @@
 //
 // Two tenants, "attacker" and "victim", own the objects in objects.txt. The victim also owns the two agents and
 // everything that only operators may write. The fuzzer mutates the attacker's legitimate requests (the rows of
-// ../permissions/permissions.txt and objects.txt) and sends them to a server and to a client agent under default deny, without a
-// token or with one of the attacker's. Fields and parameters come from the OpenAPI document, and an operation without
-// a seed request fails the test.
+// ../permissions/permissions.txt and objects.txt) and sends them to a server and to a client agent under default deny,
+// without a token or with one of the attacker's. Fields and parameters come from the OpenAPI document, and an operation
+// without a seed request fails the test.
 //
 // The oracle uses only the HTTP API and the names of objects, and imports no code of the agent. It reports:
 //

@@ -76,7 +76,8 @@ func (a *rpcAttacker) dial(ctx context.Context, addr, protocol string) (net.Conn
 	return (&tls.Dialer{Config: conf}).DialContext(ctx, "tcp", addr)
 }
 
-// dialWithHello sends a hello for a protocol with any claims. It returns the connection if the server accepts the hello.
+// dialWithHello sends a hello for a protocol with any claims. It returns the connection if the server accepts the
+// hello.
 func (a *rpcAttacker) dialWithHello(ctx context.Context, addr, protocol string, protocolByte byte, claims map[string]any) (net.Conn, error) {
 	conn, err := a.dial(ctx, addr, protocol)
 	if err != nil {

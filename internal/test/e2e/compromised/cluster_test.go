@@ -51,7 +51,8 @@ type credentials struct {
 	certificate tls.Certificate
 }
 
-// cluster has three servers and two client agents with the files of `ctl init`: default deny, mTLS and gossip encryption.
+// cluster has three servers and two client agents with the files of `ctl init`: default deny, mTLS and gossip
+// encryption.
 type cluster struct {
 	t               *testing.T
 	binary          string

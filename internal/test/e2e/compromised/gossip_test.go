@@ -126,7 +126,8 @@ func (f *forger) fakeMember(name string, like member) member {
 	return like.withTags("id", fmt.Sprintf("00000000-0000-0000-0000-%012d", f.ports))
 }
 
-// forgeUntilAccepted repeats a forgery until the observer has accepted it. memberlist handles some kinds of messages out of order.
+// forgeUntilAccepted repeats a forgery until the observer has accepted it. memberlist handles some kinds of messages
+// out of order.
 func (f *forger) forgeUntilAccepted(observer, name string, forge func(), accepted func(member) bool) {
 	f.c.t.Helper()
 	f.c.await(observer+" to accept forged gossip about "+name, func() bool {
@@ -172,8 +173,8 @@ func (c *cluster) leaderAndFollowers() (names []string) {
 	return names
 }
 
-// impersonateServer listens on the RPC port of the attacker's host with its client certificate. It counts the connections,
-// and the handshakes after which an agent could have sent a token.
+// impersonateServer listens on the RPC port of the attacker's host with its client certificate. It counts the
+// connections, and the handshakes after which an agent could have sent a token.
 func (c *cluster) impersonateServer() (connections, handshakes *atomic.Int64) {
 	connections, handshakes = new(atomic.Int64), new(atomic.Int64)
 	ln, err := tls.Listen("tcp", c.hosts[attackerNode].ip+":8300", &tls.Config{

@@ -30,7 +30,8 @@ import (
 // canary appears in data that the attacker's token is not allowed to read.
 const canary = "canary-4f1c9b"
 
-// TestClientHostAgainstRPC uses everything that the cluster port offers with the certificate and the token of a client host.
+// TestClientHostAgainstRPC uses everything that the cluster port offers with the certificate and the token of a client
+// host.
 func TestClientHostAgainstRPC(t *testing.T) {
 	c := startCluster(t, map[string]any{"remote_acts": true})
 	c.mustPut("/v1/kv/secret/"+canary, canary)
@@ -63,7 +64,8 @@ func TestClientHostAgainstRPC(t *testing.T) {
 	}
 }
 
-// declaredMethods returns the names of all RPC methods and streams in the source code, so that new ones are attacked too.
+// declaredMethods returns the names of all RPC methods and streams in the source code, so that new ones are attacked
+// too.
 func declaredMethods(t *testing.T) (names []string) {
 	t.Helper()
 	declaration := regexp.MustCompile(`\brpc\.(?:Method|Stream)\[[^\]]*\]\{(?:\s*Name:\s*"([^"]+)")?`)
@@ -172,7 +174,8 @@ func (a *rpcAttacker) callAllMethods() {
 	}
 }
 
-// checkClosed fails the test unless the server closes the connection without sending anything. Raft would wait for a message.
+// checkClosed fails the test unless the server closes the connection without sending anything. Raft would wait for a
+// message.
 func (a *rpcAttacker) checkClosed(conn net.Conn, what string) {
 	defer conn.Close()
 	_ = conn.SetDeadline(time.Now().Add(timeout)) // fails only if it is closed
@@ -208,7 +211,8 @@ func (a *rpcAttacker) tryAllProtocols() {
 	}
 }
 
-// forwardAllRoutes sends requests about the protected objects to every route of the HTTP API, including the internal ones.
+// forwardAllRoutes sends requests about the protected objects to every route of the HTTP API, including the internal
+// ones.
 func (a *rpcAttacker) forwardAllRoutes() {
 	clientRoutes := regexp.MustCompile(`^/v1/internal/(acl/rules|ctl/ca/sign|snapshot/.*)$`)
 	wildcard := regexp.MustCompile(`\{.*\}`)

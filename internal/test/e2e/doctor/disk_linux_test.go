@@ -45,8 +45,8 @@ func fillDisk(t *testing.T, dir string) {
 	}
 }
 
-// TestIntegrationFullDisk fills a follower's disk. Its agent must keep running without acknowledging writes, while the other two
-// servers accept writes. (A leader with a full disk steps down, and its agent exits.)
+// TestIntegrationFullDisk fills a follower's disk. Its agent must keep running without acknowledging writes, while the
+// other two servers accept writes. (A leader with a full disk steps down, and its agent exits.)
 func TestIntegrationFullDisk(t *testing.T) {
 	testenv.RequireRoot(t)
 	t.Parallel()

@@ -78,8 +78,8 @@ func TestNoQuorum(t *testing.T) {
 	c.checkAfterFault("the end of two servers", began, without(allAgents, leader, other), noQuorumReports(), "no leader for ")
 }
 
-// TestIntegrationPartitionedServers drops the packets of servers that keep running, so connections to them hang instead of being
-// refused.
+// TestIntegrationPartitionedServers drops the packets of servers that keep running, so connections to them hang instead
+// of being refused.
 func TestIntegrationPartitionedServers(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 5, true)

@@ -49,8 +49,8 @@ func addKeyHistory(env *page.Env, d *page.Details, k *source.Key) {
 // maxDiffLines is the maximum number of changed lines that are shown per version.
 const maxDiffLines = 8
 
-// describeVersionChange describes what a version has changed, with the changed lines of a multi-line value. before is nil if
-// the previous version is not retained.
+// describeVersionChange describes what a version has changed, with the changed lines of a multi-line value. before is
+// nil if the previous version is not retained.
 func describeVersionChange(before, v *source.KeyVersion) (text string, lines []string) {
 	switch {
 	case v.Deleted:

@@ -44,8 +44,8 @@ func monotonicNow() time.Duration {
 	return time.Duration(t.Nano())
 }
 
-// NotifySignals relays the signals that should be passed to [Supervisor.Signal] to c. Job control signals keep their default
-// action, and SIGHUP stays ignored under nohup.
+// NotifySignals relays the signals that should be passed to [Supervisor.Signal] to c. Job control signals keep their
+// default action, and SIGHUP stays ignored under nohup.
 func NotifySignals(c chan<- os.Signal) {
 	signal.Notify(c, unix.SIGINT, unix.SIGQUIT, unix.SIGABRT, unix.SIGALRM, unix.SIGTERM, unix.SIGUSR1, unix.SIGUSR2, unix.SIGWINCH)
 	if !signal.Ignored(unix.SIGHUP) {

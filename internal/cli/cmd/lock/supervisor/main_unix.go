@@ -16,7 +16,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Main runs the supervisor process that [Start] has started, and returns its exit code. args are the arguments after [Arg].
+// Main runs the supervisor process that [Start] has started, and returns its exit code. args are the arguments after
+// [Arg].
 func Main(args []string) int {
 	if len(args) < 3 {
 		return 1

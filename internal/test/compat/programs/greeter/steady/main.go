@@ -1,5 +1,5 @@
-// Command steady calls a service of the mesh again and again with one gRPC channel, and prints a line for each call: the
-// address of the instance that has answered, or "failed" and the reason.
+// Command steady calls a service of the mesh again and again with one gRPC channel, and prints a line for each call:
+// the address of the instance that has answered, or "failed" and the reason.
 package main
 
 import (
