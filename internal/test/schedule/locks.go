@@ -70,7 +70,7 @@ func (c *lockClients) check(ctx context.Context, slack time.Duration) {
 	for _, o := range c.cluster.pastOutages() {
 		c.locks.RecordOutage(o.from, o.until)
 	}
-	c.record.recordLockCounts(c.locks.CountHandovers(), c.locks.WriteCounts()) // before AwaitEnd locks every key
+	c.record.recordLockCounts(c.locks.CountHandovers(), c.locks.WriteCounts()) // before AwaitExpiry locks every key
 	c.record.addViolations(c.locks.AwaitExpiry(ctx, c.cluster.pickServer(0).Slot, slack)...)
 	c.record.addViolations(c.locks.Check()...)
 }

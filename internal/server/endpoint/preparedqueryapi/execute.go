@@ -48,7 +48,8 @@ type queryExecution struct {
 	Limit   int
 	// Near is the name of a node, or empty.
 	Near string
-	// From is the datacenter of the requesting agent if that translates addresses; see httpapi.Request.FromOutside.
+	// From is the datacenter of the requesting agent if that translates addresses; see
+	// httpapi.Request.NeedsWANAddresses.
 	From string
 }
 
