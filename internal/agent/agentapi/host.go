@@ -118,7 +118,7 @@ func (a *API) handleGetHost(ctx context.Context, r *httpapi.Request) (*httpapi.R
 
 // describeHost reads the files below root in which Linux describes the host. Other systems do not have them.
 func describeHost(root fs.FS, now time.Time) *hostInfo {
-	h := &hostInfo{CollectionTime: now.UnixNano(), Host: readSystemInfo(root)}
+	h := &hostInfo{CollectionTime: now.UnixNano(), Host: readOSInfo(root)}
 	note := func(what string, err error) {
 		if err != nil {
 			h.Errors = append(h.Errors, fmt.Sprintf("%s: not available on %s: %v", what, runtime.GOOS, err))
@@ -231,8 +231,8 @@ func (c *cpuInfo) setField(key, value string, number float64) {
 	}
 }
 
-// readSystemInfo returns the available information; other fields are empty.
-func readSystemInfo(root fs.FS) *systemInfo {
+// readOSInfo returns the available information; other fields are empty.
+func readOSInfo(root fs.FS) *systemInfo {
 	s := &systemInfo{OS: runtime.GOOS, Platform: runtime.GOOS, KernelArch: kernelArch()}
 	s.Hostname, _ = os.Hostname() // empty if the host has no name
 	line := func(name string) string {

@@ -92,7 +92,7 @@ func (n *Node) currentRunState() (*runState, error) {
 // stop timeout. It fails if the stored data is corrupt and the policy is FailStart, or if a disk failure could lose
 // acknowledged entries or votes.
 func (n *Node) Run(ctx context.Context, ready func()) error {
-	store, err := openStorage(&n.cfg, n.log)
+	store, err := openOrQuarantineStorage(&n.cfg, n.log)
 	if err != nil {
 		return fmt.Errorf("open raft state: %w", err)
 	}

@@ -42,7 +42,7 @@ type storage struct {
 	snapshotNoSpace atomic.Bool   // the disk had no space for a snapshot, and no entry was appended since
 }
 
-func openStorage(c *Config, log *slog.Logger) (*storage, error) {
+func openOrQuarantineStorage(c *Config, log *slog.Logger) (*storage, error) {
 	if c.Dir == "" {
 		m := &raftlog.Memory{}
 		return &storage{log: log, logs: m, stable: m, snaps: snapshot.NewMemory(), memory: m, retakeSnapshot: make(chan struct{}, 1)}, nil

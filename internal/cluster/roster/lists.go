@@ -112,7 +112,7 @@ func (n *snapshot) mergeWithGossip(local gossip.Member, gossipServers []gossip.S
 			add(listedServer{s, levelUnresponsive, c.member})
 		}
 	}
-	protected := protectedNamesAndIDs(all)
+	protected := claimsOverridingGossip(all)
 	for _, h := range gossipServers {
 		h.ACLPhase, h.Restored = "", 0
 		switch {
@@ -127,8 +127,8 @@ func (n *snapshot) mergeWithGossip(local gossip.Member, gossipServers []gossip.S
 	return all
 }
 
-// protectedNamesAndIDs returns the names and IDs of the servers about which gossip is ignored.
-func protectedNamesAndIDs(servers []listedServer) claimSet {
+// claimsOverridingGossip returns the names and IDs of the servers about which gossip is ignored.
+func claimsOverridingGossip(servers []listedServer) claimSet {
 	c := claimSet{}
 	for _, s := range servers {
 		if s.level >= levelDisputed {
@@ -183,7 +183,7 @@ func (r *Roster) membersMarkingUnconfirmed(unconfirmedStatus gossip.Status) (mem
 		}
 	}
 	servers := r.current.Load().mergeWithGossip(r.cfg.Gossip.LocalMember(), gossipServers)
-	protected := protectedNamesAndIDs(servers)
+	protected := claimsOverridingGossip(servers)
 	members = slices.DeleteFunc(slices.Clone(all), func(m gossip.Member) bool {
 		_, isServer := hinted[m.Name]
 		return isServer || protected.containsAny(m.Name, m.Tags["id"], "")

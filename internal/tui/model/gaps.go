@@ -26,7 +26,7 @@ func newGapsSection(m *Model) section {
 	return m.gaps
 }
 
-func (s *gapsSection) readers(a *poll.Agent, _ source.Interest) []readLoop {
+func (s *gapsSection) readLoops(a *poll.Agent, _ source.Interest) []readLoop {
 	return []readLoop{{"gaps", func(ctx context.Context) { s.pollCatalogGaps(ctx, a) }}}
 }
 

@@ -15,8 +15,8 @@ import (
 	"github.com/ctl-sh/ctl/internal/tui/undolog"
 )
 
-// readers returns the reader that loads the servers' history, once per connection.
-func (s *eventsSection) readers(a *poll.Agent, _ source.Interest) []readLoop {
+// readLoops returns the reader that loads the servers' history, once per connection.
+func (s *eventsSection) readLoops(a *poll.Agent, _ source.Interest) []readLoop {
 	return []readLoop{{"history", func(ctx context.Context) {
 		if !s.needsHistoryElseMarkReady(a) || !a.WaitForInitialRows(ctx) {
 			return

@@ -69,7 +69,7 @@ func (s *instancesSection) streamTopics(in source.Interest) []Topic {
 	}, s.markFailed}}
 }
 
-func (s *instancesSection) readers(a *poll.Agent, in source.Interest) []readLoop {
+func (s *instancesSection) readLoops(a *poll.Agent, in source.Interest) []readLoop {
 	if in.Service == "" || a.Streaming {
 		return nil
 	}

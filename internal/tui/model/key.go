@@ -36,7 +36,7 @@ func (s *keySection) streamTopics(in source.Interest) []Topic {
 	return []Topic{{"key:" + in.Key, func() Receiver { return &keyReceiver{s, in.Key} }, s.markFailed}}
 }
 
-func (s *keySection) readers(a *poll.Agent, in source.Interest) []readLoop {
+func (s *keySection) readLoops(a *poll.Agent, in source.Interest) []readLoop {
 	if in.Key == "" {
 		return nil
 	}

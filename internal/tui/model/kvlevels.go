@@ -55,7 +55,7 @@ func (s *kvLevelsSection) streamTopics(in source.Interest) []Topic {
 	return all
 }
 
-func (s *kvLevelsSection) readers(a *poll.Agent, in source.Interest) []readLoop {
+func (s *kvLevelsSection) readLoops(a *poll.Agent, in source.Interest) []readLoop {
 	var all []readLoop
 	for i, prefix := range in.Prefixes {
 		if a.Streaming && i < maxStreamedLevels {

@@ -42,7 +42,7 @@ func (s *loaderSection[T]) applyInterest(in source.Interest) {
 	s.setVisible(in.Sections&s.visible != 0)
 }
 
-func (s *loaderSection[T]) readers(a *poll.Agent, in source.Interest) (all []readLoop) {
+func (s *loaderSection[T]) readLoops(a *poll.Agent, in source.Interest) (all []readLoop) {
 	if in.Sections&s.visible != 0 {
 		for name, run := range s.loader.Readers(a, in) {
 			all = append(all, readLoop{name, run})

@@ -43,7 +43,7 @@ func (s *logSection) streamTopics(in source.Interest) []Topic {
 	return []Topic{{"log:" + in.LogLevel, func() Receiver { return logReceiver{s} }, s.markFailed}}
 }
 
-func (s *logSection) readers(a *poll.Agent, in source.Interest) []readLoop {
+func (s *logSection) readLoops(a *poll.Agent, in source.Interest) []readLoop {
 	if in.LogLevel == "" || a.Streaming {
 		return nil
 	}

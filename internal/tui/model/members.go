@@ -56,8 +56,8 @@ func (s *membersSection) streamTopics(source.Interest) []Topic {
 	return []Topic{pool("members", false), pool("members:wan", true)}
 }
 
-// readers polls the coordinates and, without a stream, the members, because they have no index.
-func (s *membersSection) readers(a *poll.Agent, _ source.Interest) []readLoop {
+// readLoops polls the coordinates and, without a stream, the members, because they have no index.
+func (s *membersSection) readLoops(a *poll.Agent, _ source.Interest) []readLoop {
 	all := []readLoop{{"coordinates", func(ctx context.Context) {
 		if !a.Streaming || a.WaitForInitialRows(ctx) {
 			s.pollCoordinates(ctx, a)

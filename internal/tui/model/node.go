@@ -81,8 +81,8 @@ func (s *nodeDetailSection) streamTopics(in source.Interest) []Topic {
 	}, s.markFailed}}
 }
 
-// readers reads a node with its services, and its checks.
-func (s *nodeDetailSection) readers(a *poll.Agent, in source.Interest) []readLoop {
+// readLoops reads a node with its services, and its checks.
+func (s *nodeDetailSection) readLoops(a *poll.Agent, in source.Interest) []readLoop {
 	if in.Node == "" || a.Streaming {
 		return nil
 	}

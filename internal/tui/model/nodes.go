@@ -42,7 +42,7 @@ func (s *nodesSection) streamTopics(in source.Interest) []Topic {
 	}, s.markFailed}}
 }
 
-func (s *nodesSection) readers(a *poll.Agent, in source.Interest) []readLoop {
+func (s *nodesSection) readLoops(a *poll.Agent, in source.Interest) []readLoop {
 	return s.catalogReaders(a, in)
 }
 

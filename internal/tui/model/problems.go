@@ -46,7 +46,7 @@ func (s *problemsSection) streamTopics(in source.Interest) []Topic {
 	}, s.markFailed}}
 }
 
-func (s *problemsSection) readers(a *poll.Agent, in source.Interest) []readLoop {
+func (s *problemsSection) readLoops(a *poll.Agent, in source.Interest) []readLoop {
 	return s.catalogReaders(a, in)
 }
 

@@ -60,9 +60,9 @@ func (s *Raft) streamTopics(source.Interest) []Topic {
 	return []Topic{{"raft", func() Receiver { return raftReceiver{s} }, s.markFailed}}
 }
 
-// readers polls the data without an index: the servers and autopilot health. With a stream, it polls often only while
+// readLoops polls the data without an index: the servers and autopilot health. With a stream, it polls often only while
 // they are visible, and otherwise infrequently, to detect failing servers.
-func (s *Raft) readers(a *poll.Agent, in source.Interest) []readLoop {
+func (s *Raft) readLoops(a *poll.Agent, in source.Interest) []readLoop {
 	switch {
 	case !a.Streaming:
 		return []readLoop{{"raft", func(ctx context.Context) { s.pollRaft(ctx, a, raftPollInterval) }}}

@@ -20,8 +20,8 @@ type section interface {
 	// streamTopics returns the change stream topics that the section needs. Like readers, it is called without the
 	// lock.
 	streamTopics(source.Interest) []Topic
-	// readers returns the readers for data that the change stream does not provide.
-	readers(*poll.Agent, source.Interest) []readLoop
+	// readLoops returns the readers for data that the change stream does not provide.
+	readLoops(*poll.Agent, source.Interest) []readLoop
 	// buildState adds the section to a State. last is the previous State, or nil.
 	buildState(s, last *source.State)
 	// finishHistoricalState completes a State after changes have been undone: it updates counts and removes data that
@@ -67,10 +67,10 @@ type sectionBase struct {
 	recorded       *undolog.Section // nil for sections that are not recorded
 }
 
-func (p *sectionBase) base() *sectionBase                              { return p }
-func (p *sectionBase) applyInterest(source.Interest)                   {}
-func (p *sectionBase) streamTopics(source.Interest) []Topic            { return nil }
-func (p *sectionBase) readers(*poll.Agent, source.Interest) []readLoop { return nil }
+func (p *sectionBase) base() *sectionBase                                { return p }
+func (p *sectionBase) applyInterest(source.Interest)                     {}
+func (p *sectionBase) streamTopics(source.Interest) []Topic              { return nil }
+func (p *sectionBase) readLoops(*poll.Agent, source.Interest) []readLoop { return nil }
 
 // markChanged increments the version.
 func (p *sectionBase) markChanged() {
@@ -242,7 +242,7 @@ func (t *listReceiver[R]) mapStreamKey(streamKey string, r *R) {
 func (m *Model) Readers(a *poll.Agent, in source.Interest) map[string]readLoop {
 	all := map[string]readLoop{}
 	for _, s := range m.sections {
-		for _, r := range s.readers(a, in) {
+		for _, r := range s.readLoops(a, in) {
 			all[r.name] = r
 		}
 	}

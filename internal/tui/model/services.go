@@ -49,7 +49,7 @@ func (s *servicesSection) streamTopics(in source.Interest) []Topic {
 	}, s.markFailed}}
 }
 
-func (s *servicesSection) readers(a *poll.Agent, in source.Interest) []readLoop {
+func (s *servicesSection) readLoops(a *poll.Agent, in source.Interest) []readLoop {
 	return s.catalogReaders(a, in)
 }
 

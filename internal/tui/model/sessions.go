@@ -33,7 +33,7 @@ func (s *sessionsSection) applyInterest(in source.Interest) {
 	s.setVisible(path != "")
 }
 
-func (s *sessionsSection) readers(a *poll.Agent, in source.Interest) []readLoop {
+func (s *sessionsSection) readLoops(a *poll.Agent, in source.Interest) []readLoop {
 	path := api.SessionsPath(in)
 	if path == "" {
 		return nil

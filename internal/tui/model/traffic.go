@@ -23,7 +23,7 @@ func newTrafficSection(m *Model) section {
 	return s
 }
 
-func (s *trafficSection) readers(a *poll.Agent, _ source.Interest) []readLoop {
+func (s *trafficSection) readLoops(a *poll.Agent, _ source.Interest) []readLoop {
 	return []readLoop{{"traffic", func(ctx context.Context) { s.sampleRaftRates(ctx, a) }}}
 }
 

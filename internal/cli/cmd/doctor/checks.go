@@ -22,7 +22,7 @@ const (
 
 // allChecks lists the checks in report order.
 var allChecks = []func(*clusterState) []finding{
-	checkIsolatedAgents, checkUnreachableAgents, checkLeader, checkGossipKeys, checkNameConflicts, checkTooFewServers, checkStaleRaftPeers, checkFailedMembers, checkAutopilotHealth, checkGossipConnectivity, checkMembershipAgreement, checkRetryJoinAddresses, checkMixedVersions,
+	checkFailedJoins, checkUnreachableAgents, checkLeader, checkGossipKeys, checkNameConflicts, checkTooFewServers, checkStaleRaftPeers, checkFailedMembers, checkAutopilotHealth, checkGossipConnectivity, checkMembershipAgreement, checkRetryJoinAddresses, checkMixedVersions,
 	checkClockSkew, plainGossip.findExposedAgents, checkRemoteScriptChecks, plainHTTP.findExposedAgents, checkBrowserAccess, unverifiedRPC.findExposedAgents, unverifiedHTTPS.findExposedAgents, checkCertificateExpiry, checkDisks,
 	checkServiceHealth, checkBlockedRegistrations, checkEmptyServiceSubsets, checkScheduledSnapshots, checkFederatedDatacenters, checkPeerings,
 }

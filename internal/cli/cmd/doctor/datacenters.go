@@ -69,7 +69,7 @@ func checkFederatedDatacenters(c *clusterState) []finding {
 		if d.Name == localDC {
 			continue
 		}
-		if f := unreachableDCFinding(localDC, d); f != nil {
+		if f := unreachableServersFinding(localDC, d); f != nil {
 			if d.RoundTrip == nil {
 				f.Evidence = append(f.Evidence, c.describeStaleDCReplicas(d.Name)...)
 			}
@@ -81,7 +81,7 @@ func checkFederatedDatacenters(c *clusterState) []finding {
 			})
 		}
 		for _, back := range c.datacenters.reports[d.Name] {
-			if f := unreachableDCFinding(d.Name, back); f != nil && back.Name == localDC {
+			if f := unreachableServersFinding(d.Name, back); f != nil && back.Name == localDC {
 				list = append(list, *f)
 			}
 		}
@@ -89,8 +89,8 @@ func checkFederatedDatacenters(c *clusterState) []finding {
 	return slices.Concat(list, checkSuspendedReplication(c), checkDatacenterReplication(c))
 }
 
-// unreachableDCFinding returns a finding if the servers in from cannot reach some servers in to, or nil.
-func unreachableDCFinding(from string, to *health.Datacenter) *finding {
+// unreachableServersFinding returns a finding if the servers in from cannot reach some servers in to, or nil.
+func unreachableServersFinding(from string, to *health.Datacenter) *finding {
 	var members, down []string
 	for _, s := range to.Servers {
 		at := fmt.Sprintf("%s (%s)", s.Name, s.Address)

@@ -41,7 +41,7 @@ func (v *agentView) joinRejectionReason() string {
 	return ""
 }
 
-func checkIsolatedAgents(c *clusterState) []finding {
+func checkFailedJoins(c *clusterState) []finding {
 	var list []finding
 	for _, o := range c.isolated {
 		f := finding{Severity: critical, Check: "join", Subject: o.nodeName(), Evidence: o.joinFailures()}

@@ -40,8 +40,8 @@ type topologyReader struct {
 // connectionID identifies a connection by its other service, which is the source or the destination.
 type connectionID struct{ from, to, peer, upstream, datacenter string }
 
-// readTopology returns the topology. If extraDestination is not "", it includes the connections to that service.
-func (r *topologyReader) readTopology(extraDestination string) (*Topology, error) {
+// readAndDiagnoseTopology returns the topology. If extraDestination is not "", it includes the connections to that service.
+func (r *topologyReader) readAndDiagnoseTopology(extraDestination string) (*Topology, error) {
 	r.intentions, r.chains, r.services, r.connections = map[string][]intention.Intention{}, map[chainID]*resolvedChain{}, map[string]*serviceInstances{}, map[connectionID]*Connection{}
 	t := &Topology{Service: r.service, Proxies: []Proxy{}, Chains: map[string]*Chain{}}
 	if err := r.loadIntentions(); err != nil {

@@ -77,7 +77,7 @@ func (a *topologyAPI) handleGetTopology(ctx context.Context, r *httpapi.Request)
 				return authz.CanReadIntention(auth, i.SourceName, i.DestinationName)
 			},
 		}
-		found, err = x.readTopology(to)
+		found, err = x.readAndDiagnoseTopology(to)
 		return query.Result{Index: x.index, Found: true}, err
 	})
 	return &httpapi.Response{Meta: &meta, Body: found}, err
