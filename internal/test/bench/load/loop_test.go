@@ -185,12 +185,8 @@ func TestLoadCountsResponses(t *testing.T) {
 
 func TestLoadNeedsAServer(t *testing.T) {
 	t.Parallel()
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	l.Close()
-	if _, err := (Loop{Address: l.Addr().String(), Clients: 1, Duration: time.Second}).Run(t.Context()); err == nil {
+	// Another test could get the port of a closed listener, but not this one.
+	if _, err := (Loop{Address: "127.0.0.1:1", Clients: 1, Duration: time.Second}).Run(t.Context()); err == nil {
 		t.Error("no error without a server")
 	}
 }
