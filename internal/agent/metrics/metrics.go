@@ -202,7 +202,7 @@ func (m *Metrics) Sample(name string, labels ...Label) *Sample {
 func (m *Metrics) mustGetOrCreateSeries(name string, k Kind, labels []Label) *series {
 	s, err := m.getOrCreateSeries(name, k, labels)
 	if err != nil {
-		panic("telemetry: " + err.Error())
+		panic("metrics: " + err.Error())
 	}
 	return s
 }

@@ -38,7 +38,7 @@ func (f *Frame) Append(dst []byte) []byte {
 	if f.Time != nil {
 		b, err := f.Time.MarshalJSON()
 		if err != nil {
-			panic(fmt.Sprintf("changes: encode frame %s: %v", f.Type, err)) // only a year with five digits fails
+			panic(fmt.Sprintf("stream: encode frame %s: %v", f.Type, err)) // only a year with five digits fails
 		}
 		dst = append(append(dst, `,"time":`...), b...)
 	}

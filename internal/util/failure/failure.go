@@ -173,8 +173,8 @@ func Wrap(k Kind, err error) error {
 	return &Error{Kind: k, Err: err}
 }
 
-// KindOf returns the kind of the outermost Error in err's chain. A context whose
-// deadline has passed is Timeout; any other error, and nil, is Internal.
+// KindOf returns the kind of the outermost Error in err's chain. A canceled or expired
+// context is Timeout; any other error, and nil, is Internal.
 func KindOf(err error) Kind {
 	if e, ok := errors.AsType[*Error](err); ok {
 		return e.Kind

@@ -17,7 +17,7 @@ func AppendString(dst []byte, s string) []byte {
 		if c := s[i]; c < ' ' || c > '~' || c == '"' || c == '\\' || c == '<' || c == '>' || c == '&' {
 			b, err := json.Marshal(s)
 			if err != nil {
-				panic(fmt.Sprintf("appendjson: encode %q: %v", s, err)) // encoding a string cannot fail
+				panic(fmt.Sprintf("jsonutil: encode %q: %v", s, err)) // encoding a string cannot fail
 			}
 			return append(dst, b...)
 		}
