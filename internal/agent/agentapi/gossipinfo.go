@@ -28,7 +28,12 @@ func (a *API) probeAndDescribeGossip(ctx context.Context, membersToProbe []strin
 		info.Probes = append(info.Probes, newProbeInfo(p, now))
 	}
 	for _, r := range a.Gossip.Rejections() {
-		info.Rejected = append(info.Rejected, api.GossipRejection{r.Host, r.Reason, r.Count, now.Sub(r.Last).Seconds()})
+		info.Rejected = append(info.Rejected, api.GossipRejection{
+			Host:       r.Host,
+			Reason:     r.Reason,
+			Count:      r.Count,
+			SecondsAgo: now.Sub(r.Last).Seconds(),
+		})
 	}
 	for _, c := range a.Gossip.NameConflicts() {
 		info.NameConflicts = append(info.NameConflicts, api.NameConflict{
@@ -40,7 +45,11 @@ func (a *API) probeAndDescribeGossip(ctx context.Context, membersToProbe []strin
 		for _, j := range a.Joins() {
 			join := api.JoinInfo{Pool: j.Pool.String(), State: j.State.String(), Attempts: j.Attempts, Failures: []api.JoinFailure{}}
 			for _, f := range j.Failures {
-				join.Failures = append(join.Failures, api.JoinFailure{f.Addr, f.Err.Error(), f.Reason})
+				join.Failures = append(join.Failures, api.JoinFailure{
+					Address: f.Addr,
+					Error:   f.Err.Error(),
+					Reason:  f.Reason,
+				})
 			}
 			info.Joins = append(info.Joins, join)
 		}

@@ -110,11 +110,11 @@ func (b *gatewayBuilder) withoutOwnEndpoints(e *Endpoints) *Endpoints {
 		return nil
 	}
 	r := b.s.Registration
-	self := map[api.Address]bool{{cmp.Or(r.Address, b.s.AgentAddress), r.Port}: true}
+	self := map[api.Address]bool{{Address: cmp.Or(r.Address, b.s.AgentAddress), Port: r.Port}: true}
 	for _, a := range r.TaggedAddresses {
-		self[api.Address{a.Address, cmp.Or(a.Port, r.Port)}] = true
+		self[api.Address{Address: a.Address, Port: cmp.Or(a.Port, r.Port)}] = true
 	}
-	isSelf := func(i Endpoint) bool { return self[api.Address{i.Address, i.Port}] }
+	isSelf := func(i Endpoint) bool { return self[api.Address{Address: i.Address, Port: i.Port}] }
 	if !slices.ContainsFunc(e.Instances, isSelf) {
 		return e
 	}

@@ -177,8 +177,8 @@ func (p selectorPath) compileSegments(t reflect.Type, rest []string) (predicate,
 }
 
 func (p selectorPath) invalidSelectorError() error {
-	return fmt.Errorf("Selector %q is not valid", p.selector)
-} //nolint:staticcheck // Consul's text
+	return fmt.Errorf("Selector %q is not valid", p.selector) //nolint:staticcheck // Consul's text
+}
 
 func (p selectorPath) compileStructField(t reflect.Type, rest []string) (predicate, error) {
 	f, ok := lookupField(t, rest[0])
