@@ -141,7 +141,7 @@ func (m *Model) pruneCheckHistories() {
 
 // Current returns the current State. Sections reuse unchanged data from the previous one.
 func (m *Model) Current() *source.State {
-	m.updateWorstChecks()
+	m.applyCheckChangesToRows()
 	if m.lastState != nil && m.lastState.Version == m.Version {
 		return m.lastState
 	}

@@ -6,9 +6,9 @@ import (
 	"github.com/ctl-sh/ctl/internal/tui/source"
 )
 
-// updateWorstChecks updates the service and node rows after failing checks have changed. It is called once per State,
+// applyCheckChangesToRows updates the service and node rows after failing checks have changed. It is called once per State,
 // so that even with a thousand changes per second a row is copied only as often as it is displayed.
-func (m *Model) updateWorstChecks() {
+func (m *Model) applyCheckChangesToRows() {
 	f := m.failing
 	if len(f.Changed) == 0 {
 		return
