@@ -190,7 +190,8 @@ func TestAnonymousRequestsAllocateLittle(t *testing.T) {
 	// Both agents share the heap, so the limit for one applies to their sum.
 	check := func(name string, request []byte) {
 		limit, lowest, status := 20*len(request)+256<<10, 0, 0
-		for try := range 4 { // the agents also work in the background
+		// The agents also work in the background, and with the race detector sync.Pool drops a quarter of its items.
+		for try := range 20 {
 			if n := measureAllocatedBytes(func() { status = sendRawRequest(client, request) }); try == 0 || n < lowest {
 				lowest = n
 			}
