@@ -205,6 +205,17 @@ func TestServersThatRestartedApartFindEachOther(t *testing.T) {
 	})
 }
 
+// Client agents that restart before the servers find each other, which completes their join.
+func TestClientsThatJoinedEachOtherFindTheServers(t *testing.T) {
+	withTestNetwork(t, func(t *testing.T, l *testNetwork) {
+		b := l.startAgent(l.clientConfig(2)).retryJoinAddrs(t, "127.0.0.1", "127.0.0.3")
+		c := l.startAgent(l.clientConfig(3)).retryJoinAddrs(t, "127.0.0.1", "127.0.0.2")
+		waitForStatuses(t, 10*time.Second, "node-2=alive node-3=alive", b, c)
+		a := l.startAgent(l.serverConfig(1, ""))
+		waitForStatuses(t, 5*time.Second, "node-1=alive node-2=alive node-3=alive", a, b, c)
+	})
+}
+
 // fakeSource returns a source that returns these results in turn, and then repeats the last one. It fails if a result
 // is nil.
 func fakeSource(results ...[]string) gossip.Source {

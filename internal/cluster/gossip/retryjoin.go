@@ -129,7 +129,7 @@ func (p JoinProgress) formatFailedAddrs() string {
 //
 // A server also keeps trying the addresses in its list that no alive member has. After a restart of all servers, some
 // may have joined each other while the others were down, and Serf does not look for members that had failed before the
-// restart.
+// restart. A client agent does the same until it has found a server.
 type RetryJoin struct {
 	pool     *Pool
 	cfg      RetryJoinConfig
@@ -231,8 +231,8 @@ func (r *RetryJoin) maxBackoff(report joinReport, elapsed time.Duration) time.Du
 func (r *RetryJoin) monitorUntilRejoinNeeded(ctx context.Context) {
 	p := r.pool
 	delay := separatedRetry
-	if p.Kind() == WAN {
-		// Servers of this datacenter complete the join although others may be missing.
+	if p.Kind() == WAN || !p.cfg.Identity.Server {
+		// The join may be complete with only the servers of this datacenter, or with only other client agents.
 		delay = firstRetry
 	}
 	separated := time.NewTimer(delay)
@@ -258,7 +258,7 @@ func (r *RetryJoin) monitorUntilRejoinNeeded(ctx context.Context) {
 		case <-changed:
 		case <-filterChanged:
 		case <-separated.C:
-			if p.cfg.Identity.Server && len(p.joiner.joinMissing(ctx, r.cfg.Addresses, nil)) > 0 {
+			if (p.cfg.Identity.Server || !alive) && len(p.joiner.joinMissing(ctx, r.cfg.Addresses, nil)) > 0 {
 				delay = min(2*delay, separatedRetry)
 			} else {
 				delay = separatedRetry
