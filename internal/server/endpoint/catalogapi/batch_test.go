@@ -27,7 +27,7 @@ func TestBatch(t *testing.T) {
 		{"neither", `[{"Register":{"Node":"n1","Service":{"Service":"a"}}},{}]`, 400, `Each change must be one of {"Register": …} and {"Deregister": …}`, `{"old":[]}`},
 		{"both", `[{"Register":{"Node":"n1"},"Deregister":{"Node":"n1"}}]`, 400, `Each change must be one of {"Register": …} and {"Deregister": …}`, `{"old":[]}`},
 		{"an unknown member", `[{"Register":{"Node":"n1","Foo":1}}]`, 400, `Request decode failed: json: unknown field "Foo"`, `{"old":[]}`},
-		{"no list", `{}`, 400, "Request decode failed: json: cannot unmarshal object into Go value of type []catalogapi.change", `{"old":[]}`},
+		{"no list", `{}`, 400, "Request decode failed: json: cannot unmarshal object into Go value of type []catalogapi.batchChange", `{"old":[]}`},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()

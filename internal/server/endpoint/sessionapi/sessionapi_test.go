@@ -252,7 +252,7 @@ func TestRejectedRequests(t *testing.T) {
 		{`{"TTL":"25h"}`, 500, "Invalid Session TTL '90000000000000', must be between [10s=24h0m0s]"},
 		{`{"TTL":"-1s"}`, 500, "Invalid Session TTL '-1000000000', must be between [10s=24h0m0s]"},
 		{`{"TTL":"x"}`, 500, `Session TTL 'x' invalid: time: invalid duration "x"`},
-		{`{"TTL":10}`, 400, "Request decode failed: json: cannot unmarshal number into Go struct field creation.TTL of type string"},
+		{`{"TTL":10}`, 400, "Request decode failed: json: cannot unmarshal number into Go struct field createSessionBody.TTL of type string"},
 		{`{"LockDelay":"x"}`, 400, `Request decode failed: time: invalid duration "x"`},
 		{`{"LockDelay":true}`, 400, "Request decode failed: LockDelay must be a duration or a number"},
 		{`{`, 400, "Request decode failed: unexpected EOF"},
