@@ -69,6 +69,12 @@ func (s *testCluster) Apply(_ context.Context, typ uint8, body codec.Message) (a
 	return storetest.TryApply(s.t, s.db, s.index, typ, body)
 }
 
+func (s *testCluster) lastIndex() uint64 {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.index
+}
+
 func (s *testCluster) CanServeLocally(httpapi.Placement, string) bool { return true }
 func (s *testCluster) Forward(context.Context, httpapi.Placement, string, *httpapi.WireRequest) (*httpapi.WireResponse, error) {
 	panic("nothing is elsewhere")
@@ -336,10 +342,10 @@ func TestRenewalDuringDestruction(t *testing.T) {
 		id := s.createSession(`{"TTL":"10s"}`)
 		s.authorizing = func() { s.expect("PUT", "session/destroy/"+id, 200, "true") }
 		s.do("PUT", "session/renew/"+id, "") // either response is correct
-		before := s.index
+		before := s.lastIndex()
 		time.Sleep(time.Hour)
 		synctest.Wait()
-		if n := s.index - before; n > 1 {
+		if n := s.lastIndex() - before; n > 1 {
 			t.Errorf("%d log entries for a session that does not exist, want at most 1", n)
 		}
 	})
@@ -352,11 +358,11 @@ func TestManySessionsExpireTogether(t *testing.T) {
 		for range 3000 {
 			s.createSession(`{"TTL":"10s"}`)
 		}
-		before := s.index
+		before := s.lastIndex()
 		time.Sleep(20 * time.Second)
 		synctest.Wait()
 		s.expect("GET", "session/list", 200, "[]")
-		if n := s.index - before; n > 4 {
+		if n := s.lastIndex() - before; n > 4 {
 			t.Errorf("%d log entries", n)
 		}
 	})
