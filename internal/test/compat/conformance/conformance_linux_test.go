@@ -144,9 +144,12 @@ func (s suite) runTest(t *testing.T, l testEntry, lock sync.Locker) ([]byte, err
 	t.Helper()
 	lock.Lock()
 	defer lock.Unlock()
+	tmp, err := os.MkdirTemp("", "ctl") //nolint:usetesting // t.TempDir is too long for the path of a Unix socket
+	must(t, err)
+	defer os.RemoveAll(tmp)
 	cmd := isolatedCommand(filepath.Join(s.dir, l.pkg+".test"), "-test.v", "-test.run=^"+l.test+"$", "-test.timeout=1m")
 	cmd.Dir = s.workDir()
-	cmd.Env = []string{"PATH=" + s.dir + ":" + os.Getenv("PATH"), "TMPDIR=" + t.TempDir(), agentproc.RaceEnv()}
+	cmd.Env = []string{"PATH=" + s.dir + ":" + os.Getenv("PATH"), "TMPDIR=" + tmp, agentproc.RaceEnv()}
 	out, err := cmd.CombinedOutput()
 	if bytes.Contains(out, []byte("no tests to run")) {
 		t.Fatalf("the suite has no test %s: correct tests.txt", l.test)
