@@ -25,14 +25,14 @@ acl         go test ./internal/state/acl/rules -count=1 -timeout=1h -run Model -
 permissions go test ./internal/test/compat/tenants -count=1 -timeout=2h -v -requests=1000000 -seed=0    # mutated requests of one tenant against the objects of another
 intentions  go test ./internal/state/intention -count=1 -timeout=1h -run Model -v -cases=1000000    # random rules about calls and requests with hostile paths, compared with a slow model
 keys        go test ./internal/test/e2e/keys -count=20 -timeout=1h -within=1s -v    # ends and versions of keys under faults, on a quiet machine
-patroni     go test ./internal/test/compat/programs -run=TestIntegrationPatroni -count=1 -timeout=2h -v -failovers=30    # a PostgreSQL cluster that loses its primary 30 times
+patroni     go test ./internal/test/compat/apps -run=TestIntegrationPatroni -count=1 -timeout=2h -v -failovers=30    # a PostgreSQL cluster that loses its primary 30 times
 migrate     go test ./internal/test/e2e/migrate -count=1 -timeout=1h -v -consul=consul    # a running Consul cluster, whose program must be in PATH, moves while clients use it
 containers  go test ./internal/test/e2e/container -count=1 -timeout=30m -v -docker    # the container image with Docker and Docker Compose 2, which must be installed, as root on Linux
 packages    ./scripts/packages.sh                             # deb, rpm and apk in clean root directories, with systemd and OpenRC, as root on Debian
-grpc        go test ./internal/test/compat/programs -run=TestIntegrationGRPC -count=1 -v -languages    # gRPC programs in Go, Python and JavaScript that call each other without a proxy
+grpc        go test ./internal/test/compat/apps -run=TestIntegrationGRPC -count=1 -v -languages    # gRPC programs in Go, Python and JavaScript that call each other without a proxy
 browser     ./scripts/browser.sh goals                        # speed and memory of the web UI with 5,000 services, on an idle machine
-faults      go test ./internal/test/compat/programs -run=TestIntegrationProxiesUnderFaults -count=1 -timeout=1h -v -faults=20 -connections=1000    # 1,000 connections through proxies while agents are killed and certificates replaced
-denial      go test ./internal/test/compat/programs -run=TestIntegrationMySQLThroughProxies -count=5 -v -denial=1s    # an intention ends a connection to MariaDB within a second, on a quiet machine
+faults      go test ./internal/test/compat/apps -run=TestIntegrationProxiesUnderFaults -count=1 -timeout=1h -v -faults=20 -connections=1000    # 1,000 connections through proxies while agents are killed and certificates replaced
+denial      go test ./internal/test/compat/apps -run=TestIntegrationMySQLThroughProxies -count=5 -v -denial=1s    # an intention ends a connection to MariaDB within a second, on a quiet machine
 proxy       go run ./internal/test/bench/cmd proxy -rounds 5        # the built-in proxy beside HAProxy: streams, new connections and memory
 conformance go test ./internal/test/compat/conformance -count=1 -timeout=1h -all    # all tests of the official Go client, some minutes
 '

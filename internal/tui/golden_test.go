@@ -99,7 +99,7 @@ var everyPage = []struct{ name, path string }{
 	{"overview", "overview"}, {"members", "members"}, {"services", "services"}, {"service", "services/web"},
 	{"instance", "services/web/client-2/web-3"}, {"nodes", "nodes"}, {"node", "nodes/client-2"}, {"keys", "kv/greeting"},
 	{"events", "events"}, {"raft", "raft"}, {"contexts", "contexts"}, {"sessions", "sessions"},
-	{"acl", "acl"}, {"mesh", "mesh"}, {"calls", "mesh/db"},
+	{"acl", "acl"}, {"mesh", "mesh"}, {"traffic", "mesh/db"},
 	{"peerings", "peerings"}, {"peering", "peerings/east"}, {"imported", "peerings/east/billing"},
 }
 
@@ -174,7 +174,7 @@ func TestSubpageAndDialogScreens(t *testing.T) {
 		{"acl-rules", "acl/4b7c9a1e-2d3f-4a5b-8c6d-7e8f9a0b1c2d", []string{"enter"}},
 		{"acl-own", "acl", nil},
 		{"enter-a-token", "acl", []string{"A", "s", "e", "c"}},
-		{"mesh-calls", "mesh", []string{"enter"}},
+		{"mesh-traffic", "mesh", []string{"enter"}},
 		{"mesh-settings", "mesh", []string{"end", "y"}},
 		{"break-lock-of-key", "kv/locks/deploy", []string{"u"}},
 	} {

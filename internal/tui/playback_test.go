@@ -19,7 +19,7 @@ import (
 // recording, and before it.
 func TestHistoricalStateScreens(t *testing.T) {
 	for _, p := range everyPage {
-		for back, moment := range []string{"left", "past", "unseen"} {
+		for back, moment := range []string{"left", "history", "unseen"} {
 			t.Run(p.name+"/"+moment, func(t *testing.T) {
 				t.Parallel()
 				var b strings.Builder

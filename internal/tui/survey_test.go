@@ -51,7 +51,7 @@ func TestScreensOfContexts(t *testing.T) {
 		name, path string
 		surveyed   bool
 	}{
-		{"contexts-asking", "contexts", false}, {"contexts-seen", "contexts", true}, {"failing-asking", "contexts/failing", false}, {"failing-seen", "contexts/failing", true},
+		{"contexts-loading", "contexts", false}, {"contexts-seen", "contexts", true}, {"failing-loading", "contexts/failing", false}, {"failing-seen", "contexts/failing", true},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()

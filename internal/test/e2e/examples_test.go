@@ -84,7 +84,7 @@ var skippedExamples = map[string]string{
 	"ctl peering establish -name west -peering-token @west.token":                   "the same",
 	"ctl login -method ci -bearer-token-file job.jwt -token-sink-file ctl.token":    "needs a token of an identity provider; internal/server/endpoint/aclapi/login tests logins",
 	"ctl logout -token-file ctl.token":                                              "the same",
-	"ctl connect grpc web":                                                          "runs until it is stopped; TestIntegrationGRPC of compat/programs has some",
+	"ctl connect grpc web":                                                          "runs until it is stopped; TestIntegrationGRPC of compat/apps has some",
 	"ctl connect grpc -dir /run/web web":                                            "the same",
 	"ctl connect envoy -sidecar-for web":                                            "needs Envoy; the script connect/envoy runs it with -bootstrap",
 	"ctl connect envoy -sidecar-for web -- --log-level debug":                       "the same",

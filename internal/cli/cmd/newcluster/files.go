@@ -47,7 +47,7 @@ func hostDir(name string) string { return "machines/" + name }
 var (
 	//go:embed install.sh
 	clusterInstallScript []byte
-	//go:embed machine.sh
+	//go:embed host.sh
 	hostInstallScript []byte
 	//go:embed ctl.service
 	systemdUnit []byte

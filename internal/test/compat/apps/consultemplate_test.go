@@ -1,4 +1,4 @@
-package programs
+package apps
 
 import (
 	"context"

@@ -1,6 +1,6 @@
 // gRPC programs that use xDS, kept apart from the dependencies of ctl. The tests of the package above build them. Keep the versions equal
 // to those in the go.mod of ctl: the packages are then compiled once.
-module github.com/ctl-sh/ctl/internal/test/compat/programs/greeter
+module github.com/ctl-sh/ctl/internal/test/compat/apps/greeter
 
 go 1.26.7
 

@@ -1,6 +1,6 @@
 // Prometheus' own discovery, kept apart from the product's dependencies. The
 // tests of the package above build it.
-module github.com/ctl-sh/ctl/internal/test/compat/programs/promsd
+module github.com/ctl-sh/ctl/internal/test/compat/apps/promsd
 
 go 1.26.7
 

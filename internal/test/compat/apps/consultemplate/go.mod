@@ -1,6 +1,6 @@
 // The unmodified consul-template, kept apart from the product's dependencies. The tests of the package
 // above build it.
-module github.com/ctl-sh/ctl/internal/test/compat/programs/consultemplate
+module github.com/ctl-sh/ctl/internal/test/compat/apps/consultemplate
 
 go 1.26.7
 
