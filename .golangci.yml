@@ -26,7 +26,7 @@ linters:
     depguard:
       rules:
         log:
-          # These hand a *log.Logger to a library, or are programs of tests.
+          # These hand a *log.Logger to a library, or are test binaries.
           files:
             - "!**/internal/util/logging/*.go"
             - "!**/internal/cluster/gossip/**"

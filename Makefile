@@ -15,8 +15,8 @@ TAGS      :=
 # RACE=1 builds ctl with the race detector, also for tests, which then fail if an agent reports a data race.
 RACE      ?=
 
-# Tests and generators are compiled with the settings of the program, so that each package is compiled once. With
-# two sets of them, a fresh machine needs four minutes more.
+# Tests and generators are compiled with the settings of the binary, so that each package is compiled once. With
+# two sets of them, a fresh host needs four minutes more.
 export CGO_ENABLED := 0
 export GOFLAGS := $(filter-out -trimpath,$(shell $(GO) env GOFLAGS)) -trimpath
 
@@ -43,7 +43,7 @@ help: # Show this list
 build: ## Build the program, bin/ctl
 	CGO_ENABLED=$(if $(RACE),1,0) $(GO) build -trimpath $(if $(RACE),-race) $(if $(TAGS),-tags '$(TAGS)') -ldflags '$(LDFLAGS)' -o $(BIN)/ ./cmd/ctl
 
-# The program writes its completion scripts, so only the man pages need Go.
+# The binary generates its completion scripts, so only the man pages need Go.
 install: ROOT = $(DESTDIR)$(PREFIX)
 install: build ## Install ctl with man pages and completions: make install PREFIX=$HOME/.local
 	install -d "$(ROOT)/bin" "$(ROOT)/share/bash-completion/completions" "$(ROOT)/share/zsh/site-functions" "$(ROOT)/share/fish/vendor_completions.d"
@@ -61,7 +61,7 @@ image: # Build the container image, and load it into Docker if that runs: make i
 	$(GO) run -C scripts/tools ./image -programs=../../build/image -out=../../build -version='$(VERSION)' -commit='$(COMMIT)' -date='$(DATE)' -push='$(PUSH)'
 	! docker info >/dev/null 2>&1 || docker load -i build/ctl-image-$$($(GO) env GOARCH).tar
 
-# The shell of these two ends without an error after Ctrl-C, whatever the program's exit code is.
+# The shell of these two exits with 0 after Ctrl-C, regardless of the binary's exit code.
 run: build ## Build ctl and start one server for development, with its data in memory
 	@trap 'exit 0' INT; $(BIN)/ctl agent -dev -log-level=info
 

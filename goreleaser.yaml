@@ -107,7 +107,7 @@ nfpms:
         dst: /usr/share/doc/ctl/README.md
       - src: CHANGELOG.md
         dst: /usr/share/doc/ctl/CHANGELOG.md
-      # Not "type: tree": apk refuses the modes that it gives to directories.
+      # Not "type: tree": apk rejects the modes that it gives to directories.
       - src: configs/
         dst: /usr/share/doc/ctl/examples
       - dst: /var/lib/ctl

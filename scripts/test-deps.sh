@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# usage: scripts/test-deps.sh [PACKAGE...]      installs the programs that integration tests use, and further packages of Debian;
+# usage: scripts/test-deps.sh [PACKAGE...]      installs the tools that integration tests use, and further packages of Debian;
 # without root it lists the missing ones.
 # ip, bridge and tc isolate servers in network namespaces, in which nft redirects connections; strace delays a disk; dig
 # queries DNS; openssl checks certificates; tmux is the terminal of the dashboard; zsh and fish test completion; shellcheck
@@ -25,7 +25,7 @@ if [ "$(id -u)" != 0 ] || ! command -v apt-get >/dev/null; then
   [ "${CI:-}" = true ] && exit 1
   exit 0
 fi
-# Packages ask this file whether their service may be started.
+# Packages run this file to check whether they are allowed to start their service.
 if [ ! -e /usr/sbin/policy-rc.d ]; then
   trap 'rm -f /usr/sbin/policy-rc.d' EXIT
   printf '#!/bin/sh\nexit 101\n' >/usr/sbin/policy-rc.d

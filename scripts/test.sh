@@ -10,7 +10,7 @@ cd "$(dirname "$0")/.."
 go=${GO:-go}
 module=$("$go" list -m)
 
-# TestEveryFunctionIsCalled compiles the whole program again, so make lint runs it.
+# TestEveryFunctionIsCalled compiles the whole binary again, so make lint runs it.
 skip='-skip=^TestIntegration|^TestEveryFunctionIsCalled$'
 # This package starts so many agents that it needs two cores for itself.
 crowded=$module/internal/test/e2e/outage

@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # usage: docker run|exec|stop|rm ...      runs containers from an unpacked image, in the network of the caller.
 # The environment has the image: ROOT is its unpacked directory, and IMAGE_CMD, IMAGE_ENTRYPOINT and IMAGE_USER its settings.
-# CONTAINERS is a directory for this machine, with a log and a process for each container.
+# CONTAINERS is a directory for this host, with a log and a process for each container.
 set -euo pipefail
 
 # inside runs the words after "--" in the image. The words before it are the container's mounts, each HOST:CONTAINER.

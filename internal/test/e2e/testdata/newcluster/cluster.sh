@@ -1,9 +1,9 @@
 # shellcheck shell=sh
-# Creates machines and installs a cluster from `ctl init` on them. The tests beside this file source it; they run as root,
+# Creates hosts and installs a cluster from `ctl init` on them. The tests beside this file source it; they run as root,
 # in an empty directory and namespaces of their own.
 #
-# The machines 10.9.0.1 to 10.9.0.5 are processes with their own network, /etc, /run, /var/lib and
-# /usr/local/bin. Their directories for temporary files do not permit programs. The operator's machine,
+# The hosts 10.9.0.1 to 10.9.0.5 are processes with their own network, /etc, /run, /var/lib and
+# /usr/local/bin. Their temporary directories are mounted noexec. The operator's host,
 # 10.9.0.254, is this script. It has the only ctl.
 set -eu
 began=$(date +%s)
@@ -39,7 +39,7 @@ for n in 1 2 3 4 5; do
   cp -a /etc/. "$machine/etc"
   rm -rf "$machine/etc/ctl.d"
   cp "$SOURCES/systemctl" "$machine/bin"
-  # shellcheck disable=SC2016 # the shell of the machine expands the variables
+  # shellcheck disable=SC2016 # the shell of the host expands the variables
   unshare --net --mount sh -c '
     mount --bind "$0/lib" /var/lib && mount --bind "$0/bin" /usr/local/bin && mount --bind "$0/etc" /etc
     mount --bind "$0/run" /run && mount -t tmpfs -o noexec tmpfs /run/tmp && touch "$0/ready" && exec sleep infinity' "$machine" </dev/null >/dev/null &

@@ -54,7 +54,7 @@ expect '"Authorized": *true' authorize
 
 step "two servers are lost"
 for n in 2 3; do
-  # shellcheck disable=SC2016 # the shell of the machine expands it
+  # shellcheck disable=SC2016 # the shell of the host expands it
   on 10.9.0.$n 'kill -9 "$(cat /run/ctl.pid)" && rm /run/ctl.pid && find /var/lib/ctl -mindepth 1 -delete'
 done
 while read -r machine command; do

@@ -14,7 +14,7 @@ ctl acl token update -accessor-id "$accessor" -append-service-identity api >/dev
 on 10.9.0.4 'echo "service { name = \"api\" }" >/etc/ctl.d/api.hcl && systemctl reload-or-restart ctl'
 expect '^10.9.0.4$' on 10.9.0.1 dig +short @127.0.0.1 -p 8600 api.service.consul
 expect 'connection refused' ctl members -http-addr http://10.9.0.1:8500
-# shellcheck disable=SC2016 # the shell of the machine expands the variables
+# shellcheck disable=SC2016 # the shell of the host expands the variables
 on 10.9.0.4 'test "$(stat -c %U:%G:%a /etc/ctl.d/secret.json)" = root:ctl:640' || fail "secret.json can be read by others"
 # shellcheck disable=SC2016
 [ "$(on 10.9.0.1 'stat -c %U "/proc/$(cat /run/ctl.pid)"')" = ctl ] || fail "the agent does not run as ctl"
