@@ -460,7 +460,7 @@ func TestNumberOfSeriesIsBounded(t *testing.T) {
 
 func TestWrongKindPanics(t *testing.T) {
 	defer func() {
-		if got, want := recover(), "telemetry: rpc.request is a counter, not a gauge"; got != want {
+		if got, want := recover(), "metrics: rpc.request is a counter, not a gauge"; got != want {
 			t.Errorf("panic %v, want %q", got, want)
 		}
 	}()
