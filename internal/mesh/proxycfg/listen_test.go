@@ -27,7 +27,7 @@ func TestListenAddresses(t *testing.T) {
 		{"invalid settings", `{"bind_port":"x","envoy_gateway_bind_addresses":"10.0.0.3:1"}`, "[{default 10.0.0.1 8443}] [bind_port envoy_gateway_bind_addresses]"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			r := &Registration{Address: "10.0.0.1", Port: 8443, TaggedAddresses: map[string]api.Address{"lan": {"10.0.0.1", 8443}, "wan": {"198.51.100.7", 443}}}
+			r := &Registration{Address: "10.0.0.1", Port: 8443, TaggedAddresses: map[string]api.Address{"lan": {Address: "10.0.0.1", Port: 8443}, "wan": {Address: "198.51.100.7", Port: 443}}}
 			if err := json.Unmarshal([]byte(c.config), &r.Proxy.Config); err != nil {
 				t.Fatal(err)
 			}
