@@ -163,9 +163,24 @@ func (r *RetryJoin) Run(ctx context.Context, ready func()) error {
 		if err := r.joinWithBackoff(ctx, rejoin); err != nil && ctx.Err() == nil {
 			return err
 		}
+		r.pushPullWithServers(ctx)
 		r.monitorUntilRejoinNeeded(ctx)
 	}
 	return nil
+}
+
+// pushPullWithServers makes a server exchange member lists with the other servers. A restart resets its incarnation
+// number, so a server that remembers the previous tags ignores the new ones until this agent has seen and refuted them.
+// If the Raft ID has changed, the leader would not add this server until then.
+func (r *RetryJoin) pushPullWithServers(ctx context.Context) {
+	if !r.pool.cfg.Identity.Server || r.pool.Kind() != LAN {
+		return
+	}
+	for _, s := range r.pool.members.otherServers() {
+		if s.Status == StatusAlive {
+			r.pool.joiner.pushPullIfReachable(ctx, s.GossipAddr)
+		}
+	}
 }
 
 func (r *RetryJoin) joinWithBackoff(ctx context.Context, rejoin bool) error {
