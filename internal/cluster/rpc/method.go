@@ -39,9 +39,6 @@ type Registration struct {
 	streamHandler func(grpc.ServerStream, codec.Message) error
 }
 
-// Name returns the method's name.
-func (r Registration) Name() string { return r.name }
-
 // Handle binds the handler fn to m. Each call runs fn on its own goroutine. fn's context is canceled at the caller's
 // deadline, or when the caller cancels the call or the server stops. A nil response stands for the zero Resp. The
 // caller gets the kind and the text of an error. If fn panics, the stack is logged, and the caller gets
