@@ -18,7 +18,7 @@ outage      go test ./internal/test/e2e/outage -count=1 -timeout=1h -long -v    
 snapshots   go run ./internal/test/bench/cmd snapshots            # a save and a restore of 1 GiB: time, memory, and writes meanwhile; needs 8 GiB of disk and memory
 mesh        go run ./internal/test/bench/cmd mesh                # 5,000 services and 100 proxies: from a changed instance to the configuration of the proxies that call it
 fleet       go run ./internal/test/bench/cmd fleet               # 5,000 agents: what they cost three servers at rest, and after the leader or all servers were killed
-growth      ./scripts/growth.sh                                # up to 1,000,000 keys and 10,000 services: draws the curves in docs/explanation/growth.md
+growth      ./scripts/growth.sh                                # up to 1,000,000 keys and 10,000 services: draws the curves in docs/explanation/scalability.md
 calm        go run ./internal/test/bench/cmd calm -calm 1h        # elections in an hour of full load
 states      go test ./internal/state -count=1 -run TestRandomStates -v -states=1000   # random states, saved and restored
 acl         go test ./internal/state/acl/rules -count=1 -timeout=1h -run Model -v -sets=10000000   # random ACL rules and requests, compared with a slow model

@@ -1,7 +1,7 @@
 # Three servers in Kubernetes. Set the name of the image, then: kubectl apply -f configs/deploy/kubernetes.yaml
 #
 # Pods use http://ctl:8500. Access control, a gossip key and TLS belong in server.json before others can reach the servers:
-# docs/how-to/access-control.md, encrypt-gossip.md and tls-cluster.md.
+# docs/how-to/acls.md, encrypt-gossip.md and tls-cluster.md.
 apiVersion: v1
 kind: ConfigMap
 metadata:

@@ -139,6 +139,6 @@ What differs on purpose:
   kv delete -recurse requires a prefix; use "" to delete all keys
   unknown command    exits 127, as Consul does, and suggests similar commands
 
-The page docs/how-to/coming-from-consul.md has more: agents, configuration and
+The page docs/how-to/consul-compatibility.md has more: agents, configuration and
 features that are not implemented yet.
 `

@@ -18,7 +18,7 @@ import (
 // as unavailable with the missing permission. It is not safe for concurrent use.
 //
 // Once the selection has settled, it queries the agent about the selected object, once per permission. Actions whose
-// permissions are unknown stay available, because the agent authorizes each request. See docs/reference/rights.md.
+// permissions are unknown stay available, because the agent authorizes each request. See docs/reference/permissions.md.
 type permissionCache struct {
 	feed    source.Feed
 	entries map[source.Permission]permissionEntry

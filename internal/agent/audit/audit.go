@@ -69,7 +69,7 @@ func Open(c Config) (*Log, error) {
 // Close writes the buffered lines and closes the file.
 func (l *Log) Close() error { return l.lines.Close() }
 
-// logLine is a line of the file. Its fields are documented in docs/how-to/access-control.md.
+// logLine is a line of the file. Its fields are documented in docs/how-to/acls.md.
 type logLine struct {
 	Time     string `json:"time"`
 	Node     string `json:"node"`

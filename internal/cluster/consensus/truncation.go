@@ -47,7 +47,7 @@ func (g *truncationGuard) DeleteRange(from, to uint64) error {
 		return g.stopNode(fmt.Errorf("another server's log contradicts entries %d to %d, which are committed: this server stops "+
 			"before it loses them; the servers have data of two clusters, or one was restored from an old copy "+
 			"(compare `ctl operator raft list-peers` on all of them; before a data_dir is moved away, read "+
-			"\"Writes that only the stopped server has\" in docs/how-to/recover.md)",
+			"\"Writes that only the stopped server has\" in docs/how-to/disaster-recovery.md)",
 			max(from, covered+1), lost))
 	}
 	return g.LogStore.DeleteRange(from, to)

@@ -45,12 +45,12 @@ type chapter struct {
 var chapters = []chapter{
 	{"start-a-cluster.md", "", func(s *howToCluster) { s.installConfig(3, serverNames(1, 2, 3)...) }, serverNames(1, 2, 3)},
 
-	{"grow-and-shrink.md", "From one server to three", func(s *howToCluster) { s.startServers(1); s.installConfig(1, "server02", "server03") }, serverNames(1, 2, 3)},
-	{"grow-and-shrink.md", "From three servers to five", func(s *howToCluster) { s.startServers(3); s.installConfig(3, "server04", "server05") }, serverNames(1, 2, 3, 4, 5)},
-	{"grow-and-shrink.md", "Remove servers", func(s *howToCluster) { s.startServers(3) }, serverNames(1)},
-	{"grow-and-shrink.md", "Move to new machines", func(s *howToCluster) { s.startServers(1); s.installConfig(1, "server02") }, serverNames(2)},
-	{"grow-and-shrink.md", "A server that was started alone by mistake", func(s *howToCluster) { s.startServers(1); s.startStandaloneServer("server04") }, serverNames(1, 4)},
-	{"grow-and-shrink.md", "Two clusters with data", func(s *howToCluster) {
+	{"add-and-remove-servers.md", "From one server to three", func(s *howToCluster) { s.startServers(1); s.installConfig(1, "server02", "server03") }, serverNames(1, 2, 3)},
+	{"add-and-remove-servers.md", "From three servers to five", func(s *howToCluster) { s.startServers(3); s.installConfig(3, "server04", "server05") }, serverNames(1, 2, 3, 4, 5)},
+	{"add-and-remove-servers.md", "Remove servers", func(s *howToCluster) { s.startServers(3) }, serverNames(1)},
+	{"add-and-remove-servers.md", "Move to new machines", func(s *howToCluster) { s.startServers(1); s.installConfig(1, "server02") }, serverNames(2)},
+	{"add-and-remove-servers.md", "A server that was started alone by mistake", func(s *howToCluster) { s.startServers(1); s.startStandaloneServer("server04") }, serverNames(1, 4)},
+	{"add-and-remove-servers.md", "Two clusters with data", func(s *howToCluster) {
 		s.startServers(1)
 		s.startStandaloneServer("server04")
 		s.writeKeys("server04", "other")
@@ -66,25 +66,25 @@ var chapters = []chapter{
 	}, serverNames(1, 3, 4)},
 	{"replace-a-server.md", "A server that still runs", func(s *howToCluster) { s.startServers(3); s.installConfig(3, "server04") }, serverNames(1, 3, 4)},
 
-	{"recover.md", "Keep a copy", func(s *howToCluster) { s.startServers(1) }, serverNames(1)},
-	{"recover.md", "No cluster leader", func(s *howToCluster) {
+	{"disaster-recovery.md", "Keep a copy", func(s *howToCluster) { s.startServers(1) }, serverNames(1)},
+	{"disaster-recovery.md", "No cluster leader", func(s *howToCluster) {
 		s.startServers(3)
 		s.hostByName("server02").stop()
 		s.hostByName("server03").stop()
 	}, serverNames(1, 2, 3)},
-	{"recover.md", "A majority lost for good", func(s *howToCluster) { s.startServers(3); s.loseDisk("server02"); s.loseDisk("server03") }, serverNames(1, 2, 3)},
-	{"recover.md", "Recover with peers.json", func(s *howToCluster) {
+	{"disaster-recovery.md", "A majority lost for good", func(s *howToCluster) { s.startServers(3); s.loseDisk("server02"); s.loseDisk("server03") }, serverNames(1, 2, 3)},
+	{"disaster-recovery.md", "Recover with peers.json", func(s *howToCluster) {
 		s.startServers(3)
 		s.checkKeys(s.hosts[0])
 		s.loseDisk("server02")
 		s.loseDisk("server03")
 	}, serverNames(1, 2, 3)},
-	{"recover.md", "A server that refuses to start, or stops", func(s *howToCluster) { s.startServers(3) }, serverNames(1, 2, 3)},
-	{"recover.md", "A single server with a damaged log", func(s *howToCluster) { s.startServers(1); s.corruptLog("server01") }, serverNames(1)},
+	{"disaster-recovery.md", "A server that refuses to start, or stops", func(s *howToCluster) { s.startServers(3) }, serverNames(1, 2, 3)},
+	{"disaster-recovery.md", "A single server with a damaged log", func(s *howToCluster) { s.startServers(1); s.corruptLog("server01") }, serverNames(1)},
 
-	{"upgrade.md", "Servers", func(s *howToCluster) { s.startServers(3) }, serverNames(1, 2, 3)},
-	{"upgrade.md", "Clients", func(s *howToCluster) { s.startServers(3); s.startClient() }, serverNames(1, 2, 3)},
-	{"upgrade.md", "Check that all are upgraded", func(s *howToCluster) { s.startServers(3) }, serverNames(1, 2, 3)},
+	{"rolling-upgrades.md", "Servers", func(s *howToCluster) { s.startServers(3) }, serverNames(1, 2, 3)},
+	{"rolling-upgrades.md", "Clients", func(s *howToCluster) { s.startServers(3); s.startClient() }, serverNames(1, 2, 3)},
+	{"rolling-upgrades.md", "Check that all are upgraded", func(s *howToCluster) { s.startServers(3) }, serverNames(1, 2, 3)},
 
 	{"encrypt-gossip.md", "", func(s *howToCluster) { s.installConfig(3, serverNames(1, 2, 3)...); s.configureGossipKey(3) }, serverNames(1, 2, 3)},
 	{"encrypt-gossip.md", "A cluster that runs without a key", func(s *howToCluster) { s.startServers(3) }, serverNames(1, 2, 3)},
@@ -116,43 +116,43 @@ var mentionedOnlyCommands = map[string]string{
 // otherPages maps the how-to pages that are not about adding, replacing or removing servers and members to the tests
 // that cover them.
 var otherPages = map[string]string{
-	"README.md":                 "a list of the other pages",
-	"access-control.md":         "script acl/cluster",
-	"automatic-certificates.md": "script tls/automatic",
-	"back-up.md":                "scripts data/commands and data/snapshots",
-	"cloud-auto-join.md":        "script cluster/provider, package discover/provider",
-	"coming-from-consul.md":     "script cluster/commandline",
-	"configuration-entries.md":  "script connect/entries",
-	"containers.md":             "package e2e/container",
-	"connect-services.md":       "script connect/proxy, package compat/apps",
-	"consul-template.md":        "package compat/apps",
-	"doctor.md":                 "package e2e/doctor",
-	"envoy.md":                  "script connect/envoy",
-	"forward-dns.md":            "package compat/apps",
-	"grpc.md":                   "package compat/apps",
-	"haproxy-by-dns.md":         "package compat/apps",
-	"health-checks.md":          "scripts services",
-	"intentions.md":             "script connect/intentions",
-	"join-datacenters.md":       "script datacenters/forward",
-	"keep-state-in-files.md":    "script native/files, package e2e/manifest",
-	"mesh-gateways.md":          "script datacenters/gateways",
-	"mirror-keys.md":            "script datacenters/mirror",
-	"move-from-consul.md":       "package e2e/migrate",
-	"monitor.md":                "scripts native/check and native/health",
-	"mutual-tls.md":             "script connect/ca",
-	"patroni.md":                "package compat/apps",
-	"peer-clusters.md":          "script datacenters/peering",
-	"prometheus.md":             "package compat/apps",
-	"register-a-service.md":     "scripts services",
-	"remove-a-service.md":       "script services/removed",
-	"rotate-certificates.md":    "TestCertificatesAreReplacedUnderWrites",
-	"rotate-the-root.md":        "script connect/ca",
-	"secure-cluster.md":         "TestIntegrationNewCluster",
-	"tls-cluster.md":            "script tls/cluster, TestTLSIsIntroducedUnderWrites",
-	"tune-http-limits.md":       "settings of one agent",
-	"use-contexts.md":           "settings of commands",
-	"web-ui.md":                 "package webui, make browser",
-	"use-locks.md":              "script data/commands, packages compat and chaos/locks",
+	"README.md":                    "a list of the other pages",
+	"acls.md":                      "script acl/cluster",
+	"auto-encrypt.md":              "script tls/automatic",
+	"backup-and-restore.md":        "scripts data/commands and data/snapshots",
+	"cloud-auto-join.md":           "script cluster/provider, package discover/provider",
+	"consul-compatibility.md":      "script cluster/commandline",
+	"configuration-entries.md":     "script connect/entries",
+	"containers.md":                "package e2e/container",
+	"service-mesh.md":              "script connect/proxy, package compat/apps",
+	"consul-template.md":           "package compat/apps",
+	"doctor.md":                    "package e2e/doctor",
+	"envoy.md":                     "script connect/envoy",
+	"forward-dns.md":               "package compat/apps",
+	"grpc.md":                      "package compat/apps",
+	"haproxy-by-dns.md":            "package compat/apps",
+	"health-checks.md":             "scripts services",
+	"intentions.md":                "script connect/intentions",
+	"wan-federation.md":            "script datacenters/forward",
+	"declarative-configuration.md": "script native/files, package e2e/manifest",
+	"mesh-gateways.md":             "script datacenters/gateways",
+	"kv-replication.md":            "script datacenters/mirror",
+	"migrate-from-consul.md":       "package e2e/migrate",
+	"monitoring.md":                "scripts native/check and native/health",
+	"native-mtls.md":               "script connect/ca",
+	"patroni.md":                   "package compat/apps",
+	"cluster-peering.md":           "script datacenters/peering",
+	"prometheus.md":                "package compat/apps",
+	"register-a-service.md":        "scripts services",
+	"remove-a-service.md":          "script services/removed",
+	"rotate-certificates.md":       "TestCertificatesAreReplacedUnderWrites",
+	"rotate-the-ca.md":             "script connect/ca",
+	"secure-cluster.md":            "TestIntegrationNewCluster",
+	"tls-cluster.md":               "script tls/cluster, TestTLSIsIntroducedUnderWrites",
+	"tune-http-limits.md":          "settings of one agent",
+	"use-contexts.md":              "settings of commands",
+	"web-ui.md":                    "package webui, make browser",
+	"use-locks.md":                 "script data/commands, packages compat and chaos/locks",
 }
 
 func serverNames(numbers ...int) (names []string) {

@@ -25,7 +25,7 @@ func TestIntegrationNewCluster(t *testing.T) {
 func TestIntegrationDisasterRecovery(t *testing.T) {
 	t.Parallel()
 	var guide strings.Builder
-	for _, c := range parseCommands(t, sectionBlocks(t, "recover.md", "A majority lost for good")) {
+	for _, c := range parseCommands(t, sectionBlocks(t, "disaster-recovery.md", "A majority lost for good")) {
 		fmt.Fprintln(&guide, c.host, c.line)
 	}
 	file := filepath.Join(t.TempDir(), "guide")

@@ -134,7 +134,7 @@ func (f *federation) runStep(st Step) {
 	older := oneOf(f.rand, latest, oneOf(f.rand, dc.snapshots...))
 	if dc.restores > 1 && (st.Kind == RestoreIntoNew || st.Kind == RebuildEmpty) {
 		// Repeated restores have moved the index ahead of the clock, which a new cluster cannot know from an earlier
-		// snapshot. docs/how-to/back-up.md documents this exception to the order of indexes.
+		// snapshot. docs/how-to/backup-and-restore.md documents this exception to the order of indexes.
 		older = latest
 	}
 	switch st.Kind {

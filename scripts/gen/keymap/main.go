@@ -1,10 +1,10 @@
 // Command keymap generates the dashboard's keyboard shortcut reference from its key map, and the same table for the web
 // UI.
 //
-//	go run ./scripts/gen/keymap docs/reference/dashboard-keys.md internal/webui/app/src/ui/keymap.ts
+//	go run ./scripts/gen/keymap docs/reference/dashboard-shortcuts.md internal/webui/app/src/ui/keymap.ts
 package main
 
-//go:generate go run . ../../../docs/reference/dashboard-keys.md ../../../internal/webui/app/src/ui/keymap.ts
+//go:generate go run . ../../../docs/reference/dashboard-shortcuts.md ../../../internal/webui/app/src/ui/keymap.ts
 
 import (
 	"fmt"

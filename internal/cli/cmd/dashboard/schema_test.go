@@ -86,7 +86,7 @@ func TestSchemaAgreesWithParser(t *testing.T) {
 
 // TestExamplesInTheReference validates the reference's example settings with both the schema and the parser.
 func TestExamplesInTheReference(t *testing.T) {
-	page, err := os.ReadFile("../../../../docs/reference/dashboard-keys.md")
+	page, err := os.ReadFile("../../../../docs/reference/dashboard-shortcuts.md")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -77,12 +77,12 @@ func checkConnectCA(c *clusterState) []finding {
 		return nil
 	}
 	var list []finding
-	fix := "Rotate it: `ctl connect ca rotate`, docs/how-to/rotate-the-root.md."
+	fix := "Rotate it: `ctl connect ca rotate`, docs/how-to/rotate-the-ca.md."
 	if a.isSecondary() {
 		if !c.datacenters.isReplicationSuspended(a.datacenter, a.primary) { // suspension has its own finding
 			list = a.checkSecondaryDCSigning(c.now)
 		}
-		fix = "Rotate it in the primary datacenter: `ctl connect ca rotate -datacenter " + a.primary + "`, docs/how-to/rotate-the-root.md."
+		fix = "Rotate it in the primary datacenter: `ctl connect ca rotate -datacenter " + a.primary + "`, docs/how-to/rotate-the-ca.md."
 	}
 	for _, root := range a.Roots {
 		if left := root.NotAfter.Sub(c.now); root.Active && !root.NotAfter.IsZero() && left < expirySoon {

@@ -142,12 +142,12 @@ func (c *clusterState) diagnoseNoLeader(evidence []string) finding {
 	} else {
 		f.Fix = "Start"
 	}
-	f.Fix += fmt.Sprintf(" %d or more of the missing servers, with their data directories. If they run, restore the network between them and the others instead. Only if these are permanently lost, follow \"A majority lost for good\" in docs/how-to/recover.md.", need-alive)
+	f.Fix += fmt.Sprintf(" %d or more of the missing servers, with their data directories. If they run, restore the network between them and the others instead. Only if these are permanently lost, follow \"A majority lost for good\" in docs/how-to/disaster-recovery.md.", need-alive)
 	return f
 }
 
 // restoreQuorumAdvice is the advice for a lost server while there is no leader.
-const restoreQuorumAdvice = "restore the quorum first, as described in docs/how-to/recover.md: only a leader can remove a Raft peer"
+const restoreQuorumAdvice = "restore the quorum first, as described in docs/how-to/disaster-recovery.md: only a leader can remove a Raft peer"
 
 // hasLeader reports whether the cluster has a leader. c.servers must not be nil.
 func (c *clusterState) hasLeader() bool {

@@ -111,7 +111,7 @@ func unreachableServersFinding(from string, to *health.Datacenter) *finding {
 	case len(down) == len(to.Servers) && len(down) > 0:
 		return &finding{
 			warning, "datacenter", to.Name, fmt.Sprintf("No server of %s can be reached from %s.", to.Name, from), down,
-			"Restore the connection to the datacenter. If it has lost its data, see docs/how-to/recover.md. If it was removed for good, remove each of its servers: `ctl force-leave -wan -prune NAME." + to.Name + "`.",
+			"Restore the connection to the datacenter. If it has lost its data, see docs/how-to/disaster-recovery.md. If it was removed for good, remove each of its servers: `ctl force-leave -wan -prune NAME." + to.Name + "`.",
 		}
 	}
 	return nil

@@ -52,7 +52,7 @@ func checkFailedJoins(c *clusterState) []finding {
 		case api.RejectedOtherCluster:
 			f.Summary = o.nodeName() + " was refused: it belongs to another cluster than the agents in its retry_join."
 			f.Fix = fmt.Sprintf("If retry_join names the wrong cluster, correct it. Otherwise save the data that only %s has (`ctl kv export -stale` there), stop it, move its data_dir away, and restart it: "+
-				"\"Two clusters with data\" in docs/how-to/grow-and-shrink.md. No change is needed on the other agents.", o.nodeName())
+				"\"Two clusters with data\" in docs/how-to/add-and-remove-servers.md. No change is needed on the other agents.", o.nodeName())
 		case api.RejectedNameReserved:
 			f.Summary = o.nodeName() + " cannot join yet: another agent with the same name has just failed and may return."
 			f.Fix = "Wait: it can use the name 30 seconds after the other agent failed. If both are meant to run, set another node_name here and restart it."
@@ -81,5 +81,5 @@ func (v *agentView) ownGossipTags() map[string]string {
 
 // removeRaftPeerAdvice returns the command that removes a Raft peer, with a warning about data loss.
 func removeRaftPeerAdvice(id string) string {
-	return "`ctl operator raft remove-peer -id " + id + "`. Its data_dir may contain the only copy of some writes: keep it, and save them first as described in docs/how-to/recover.md"
+	return "`ctl operator raft remove-peer -id " + id + "`. Its data_dir may contain the only copy of some writes: keep it, and save them first as described in docs/how-to/disaster-recovery.md"
 }

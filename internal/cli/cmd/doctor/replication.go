@@ -62,7 +62,7 @@ func checkSuspendedReplication(c *clusterState) (list []finding) {
 					fmt.Sprintf("%s keeps the data that it replicated from cluster %s", name, f.Pinned),
 					fmt.Sprintf("the cluster ID of %s is %s", f.Datacenter, cmp.Or(f.Found, "unknown: it runs an older version")),
 				},
-				Fix: fmt.Sprintf("Restore a snapshot of the old cluster in %s, and replication resumes. To replace the data in %s with that of the new cluster instead: `%s`. See docs/how-to/recover.md.",
+				Fix: fmt.Sprintf("Restore a snapshot of the old cluster in %s, and replication resumes. To replace the data in %s with that of the new cluster instead: `%s`. See docs/how-to/disaster-recovery.md.",
 					f.Datacenter, name, f.Command),
 			})
 		}

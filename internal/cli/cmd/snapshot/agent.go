@@ -15,7 +15,7 @@ func newAgentStubCommand() *cobra.Command {
 		DisableFlagParsing: true,
 		RunE: func(*cobra.Command, []string) error {
 			return cli.Failf("The leader saves scheduled snapshots itself, so no other process is needed: copy the block snapshot_agent " +
-				"to the configuration of the servers, and run \"ctl reload\" there (docs/how-to/back-up.md). Nothing was done")
+				"to the configuration of the servers, and run \"ctl reload\" there (docs/how-to/backup-and-restore.md). Nothing was done")
 		},
 	}
 }

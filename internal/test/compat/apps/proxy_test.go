@@ -15,7 +15,7 @@ import (
 
 var denialTimeout = flag.Duration("denial", waitTimeout, "longest time until an intention ends a connection in TestIntegrationMySQLThroughProxies")
 
-// TestIntegrationMySQLThroughProxies tests docs/how-to/connect-services.md with a real server and client.
+// TestIntegrationMySQLThroughProxies tests docs/how-to/service-mesh.md with a real server and client.
 func TestIntegrationMySQLThroughProxies(t *testing.T) {
 	m := newMySQL(t)
 	client := shared.client()
@@ -23,12 +23,12 @@ func TestIntegrationMySQLThroughProxies(t *testing.T) {
 	host := `"address": "` + client.host() + `", "port": 3306,`
 	// Without a port check, the proxy is discovered immediately.
 	sidecar := `"sidecar_service": { "checks": [{"alias_service": "mysql"}], "proxy": {"local_service_address": "` + client.host() + `"} }`
-	definition := howToCodeBlock(t, "connect-services.md", "json", 0, `"port": 3306,`, host, `"sidecar_service": {}`, sidecar,
+	definition := howToCodeBlock(t, "service-mesh.md", "json", 0, `"port": 3306,`, host, `"sidecar_service": {}`, sidecar,
 		"127.0.0.1:3306", client.host()+":3306")
 	_, err := runCommand(shared.binary, "services", "register", api, writeFile(t, m.dir, "mysql.json", definition))
 	must(t, err)
 	t.Cleanup(func() { deregisterService(t, client, "mysql") })
-	definition = howToCodeBlock(t, "connect-services.md", "json", 1, `"local_bind_port"`, `"local_bind_address": "`+client.host()+`", "local_bind_port"`)
+	definition = howToCodeBlock(t, "service-mesh.md", "json", 1, `"local_bind_port"`, `"local_bind_address": "`+client.host()+`", "local_bind_port"`)
 	_, err = runCommand(shared.binary, "services", "register", api, writeFile(t, m.dir, "shop.json", definition))
 	must(t, err)
 	t.Cleanup(func() { deregisterService(t, client, "shop") })

@@ -5,7 +5,7 @@
 //	mtls -agent http://127.0.0.1:8500 -service web -accept db -dial 127.0.0.1:9000
 //
 // The first process sends a greeting to every client, and the second connects repeatedly. On SIGTERM, both print their
-// statistics. docs/how-to/mutual-tls.md describes this method.
+// statistics. docs/how-to/native-mtls.md describes this method.
 package main
 
 import (

@@ -574,7 +574,7 @@ func boolToInt(permitted bool) int {
 // pageHeader is the beginning of the reference page.
 const pageHeader = `# Rights of requests
 
-With [access control](../how-to/access-control.md), a request needs these rights. This page is generated from a test that
+With [access control](../how-to/acls.md), a request needs these rights. This page is generated from a test that
 sends each request to agents with and without them.
 
 The agent is n1, with the service web and the check disk. The node ext has the service db. A right such as service:read web
@@ -601,7 +601,7 @@ func TestPage(t *testing.T) {
 		text += fmt.Sprintf("| `%s` | `%s` | %s |\n", r, written, without)
 	}
 	text = strings.ReplaceAll(text, "`none`", "none")
-	const page = "../../../../docs/reference/rights.md"
+	const page = "../../../../docs/reference/permissions.md"
 	if *update {
 		if err := os.WriteFile(page, []byte(text), 0o600); err != nil {
 			t.Fatal(err)
@@ -612,6 +612,6 @@ func TestPage(t *testing.T) {
 		t.Fatal(err)
 	}
 	if string(got) != text {
-		t.Error("docs/reference/rights.md differs from permissions.txt: run make generate")
+		t.Error("docs/reference/permissions.md differs from permissions.txt: run make generate")
 	}
 }

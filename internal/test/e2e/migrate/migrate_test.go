@@ -29,7 +29,7 @@ var (
 	writeRecording = flag.Bool("write", false, "write the recording, with -consul")
 )
 
-const howToPage = "../../../../docs/how-to/move-from-consul.md"
+const howToPage = "../../../../docs/how-to/migrate-from-consul.md"
 
 // howToCommands returns the command lines in the how-to page.
 func howToCommands(t *testing.T) (lines []string) {

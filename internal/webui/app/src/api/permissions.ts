@@ -6,7 +6,7 @@ import { parseJSON, stringifyJSON } from './json.ts';
 import { token } from './session.ts';
 
 /**
- * A permission, as in POST /v1/internal/acl/authorize. docs/reference/rights.md lists those that each request requires.
+ * A permission, as in POST /v1/internal/acl/authorize. docs/reference/permissions.md lists those that each request requires.
  */
 export interface Permission {
   /** 'key', 'service', 'node', 'operator', 'acl', …; 'intention' stands for a service's intentions. */
