@@ -1,9 +1,9 @@
-# Three servers and a client on one machine:
+# Runs three servers and a client agent on a single host:
 #
 #   make image
 #   docker compose -f configs/deploy/compose.yaml up -d
 #
-# The web UI is at http://127.0.0.1:8500/ui/, and DNS at port 8600. The servers keep their data in volumes.
+# The web UI is at http://127.0.0.1:8500/ui/, and DNS is on port 8600. Server data is stored in volumes.
 name: ctl
 
 x-server: &server

@@ -1,7 +1,7 @@
-# Three servers in Kubernetes. Set the name of the image, then: kubectl apply -f configs/deploy/kubernetes.yaml
+# Runs three servers on Kubernetes. Set the image name, then run: kubectl apply -f configs/deploy/kubernetes.yaml
 #
-# Pods use http://ctl:8500. Access control, a gossip key and TLS belong in server.json before others can reach the servers:
-# docs/how-to/acls.md, encrypt-gossip.md and tls-cluster.md.
+# Pods can reach the API at http://ctl:8500. Before you expose the servers, enable ACLs, gossip encryption and TLS in
+# server.json. See docs/how-to/acls.md, encrypt-gossip.md and tls-cluster.md.
 apiVersion: v1
 kind: ConfigMap
 metadata:
@@ -17,7 +17,7 @@ data:
       "retry_join": ["ctl-0.ctl-servers", "ctl-1.ctl-servers", "ctl-2.ctl-servers"]
     }
 ---
-# The names of the pods, which must resolve before the pods are ready.
+# Headless service for the pod DNS names, which must resolve before the pods are ready.
 apiVersion: v1
 kind: Service
 metadata:
@@ -62,7 +62,7 @@ metadata:
 spec:
   serviceName: ctl-servers
   replicas: 3
-  podManagementPolicy: Parallel # the first server is ready only together with the others
+  podManagementPolicy: Parallel # no server becomes ready until the others have started
   selector:
     matchLabels: {app.kubernetes.io/name: ctl}
   template:

@@ -34,263 +34,267 @@ func Schema() *schema.Schema { return configSchema() }
 //
 // A Config is not modified after Load has returned it, so it may be read concurrently.
 type Config struct {
-	// Run as a server, which takes part in consensus and stores the state. Otherwise the agent is a
-	// client, which forwards requests to servers.
+	// Run the agent as a server. Servers take part in Raft consensus and store the cluster state; client agents forward
+	// requests to them.
 	Server bool `key:"server" default:"false" flag:"server" debug:"ServerMode"`
-	// Let this server elect itself as the only member of a new cluster. Set it on at most one
-	// server per datacenter; prefer bootstrap_expect.
+	// Let this server elect itself leader of a new single-server cluster. Set this on at most one server per
+	// datacenter. Prefer bootstrap_expect.
 	Bootstrap bool `key:"bootstrap" default:"false" flag:"bootstrap"`
-	// Number of servers that must discover each other before a new cluster's first election. Must be the same on all
-	// servers; 1 is the same as bootstrap.
+	// Number of servers to wait for before electing the first leader of a new cluster. Must be the same on all servers.
+	// A value of 1 is equivalent to bootstrap.
 	BootstrapExpect int `key:"bootstrap_expect" default:"0" flag:"bootstrap-expect"`
-	// Name of the datacenter. It is converted to lower case and may contain letters, digits, - and
-	// _. Names in certificates cannot contain an underscore.
+	// Datacenter name, converted to lowercase. It can contain letters, digits, - and _, but underscores are not valid
+	// in certificate names.
 	Datacenter string `key:"datacenter" default:"dc1" flag:"datacenter"`
-	// Name of the datacenter that owns ACLs, configuration entries, intentions and the root certificate. The other
-	// datacenters replicate them. Must be the same on all agents in all datacenters.
+	// Name of the primary datacenter, which is authoritative for ACLs, config entries, intentions and the root
+	// certificate. Secondary datacenters replicate from it. Must be the same on all agents in all datacenters.
 	PrimaryDatacenter string `key:"primary_datacenter" derived:"the value of datacenter"`
-	// Directory for this agent's data. Only one agent may use it at a time. With -dev no data is stored. Consul does
-	// not start without this setting.
-	DataDir string `key:"data_dir" derived:"/var/lib/ctl/<node_name> for root, else ctl/<node_name> in the user's data directory" flag:"data-dir"`
-	// Name of this node, unique in its datacenter. Names with characters other than [A-Za-z0-9-],
-	// or longer than 63 bytes, cannot be looked up by DNS.
-	NodeName string `key:"node_name" derived:"the host name" flag:"node"`
-	// ID of this node, a UUID that stays the same when its name or address changes.
-	NodeID string `key:"node_id" derived:"the one kept in data_dir, or a random one" flag:"node-id"`
+	// Directory where the agent stores its data. Agents cannot share a data directory. Not used with -dev. Unlike in
+	// Consul, this setting is optional.
+	DataDir string `key:"data_dir" derived:"/var/lib/ctl/<node_name> for root, otherwise ctl/<node_name> in the user's data directory" flag:"data-dir"`
+	// Node name, which must be unique in the datacenter. To be resolvable through DNS, it must contain only letters,
+	// digits and dashes and be at most 63 bytes long.
+	NodeName string `key:"node_name" derived:"the hostname" flag:"node"`
+	// UUID that identifies this node even if its name or address changes.
+	NodeID string `key:"node_id" derived:"the ID stored in data_dir, or a random ID" flag:"node-id"`
 	// Do not derive the node ID from the host ID.
 	DisableHostNodeID bool `key:"disable_host_node_id" default:"true" flag:"disable-host-node-id"`
-	// Key/value pairs stored with this node in the catalog: at most 64, with keys of at most 128
-	// bytes of [A-Za-z0-9_-] that do not begin with consul-, and values of at most 512 bytes.
+	// Key/value metadata to store with this node in the catalog, up to 64 pairs. Keys are limited to 128 bytes of
+	// [A-Za-z0-9_-] and cannot start with consul-. Values are limited to 512 bytes.
 	NodeMeta map[string]string `key:"node_meta" flag:"node-meta" reload:"yes"`
 
-	// Address for the cluster ports: an IP address, or a template that returns one.
+	// Address to bind to for gossip and RPC. Either an IP address or a template that resolves to a single address.
 	BindAddr string `key:"bind_addr" default:"0.0.0.0" flag:"bind"`
-	// Addresses for HTTP and DNS, separated by spaces. Empty disables both.
+	// Space-separated list of addresses to bind the HTTP API and DNS server to. An empty value disables both.
 	ClientAddr string `key:"client_addr" default:"127.0.0.1" flag:"client"`
-	// Address at which other agents reach this one.
-	AdvertiseAddr string `key:"advertise_addr" derived:"bind_addr, or the only private IPv4 address" flag:"advertise"`
+	// Address that other agents use to reach this agent.
+	AdvertiseAddr string `key:"advertise_addr" derived:"bind_addr, or the host's only private IPv4 address" flag:"advertise"`
 	// IPv4 address to advertise in addition to advertise_addr.
 	AdvertiseAddrIPv4 string `key:"advertise_addr_ipv4" derived:"advertise_addr if it is IPv4"`
 	// IPv6 address to advertise in addition to advertise_addr.
 	AdvertiseAddrIPv6 string `key:"advertise_addr_ipv6" derived:"advertise_addr if it is IPv6"`
-	// Address at which servers in other datacenters reach this one.
+	// Address that servers in other datacenters use to reach this agent.
 	AdvertiseAddrWAN string `key:"advertise_addr_wan" derived:"the value of advertise_addr" flag:"advertise-wan"`
 	// IPv4 address to advertise in addition to advertise_addr_wan.
 	AdvertiseAddrWANIPv4 string `key:"advertise_addr_wan_ipv4" derived:"advertise_addr_wan if it is IPv4"`
 	// IPv6 address to advertise in addition to advertise_addr_wan.
 	AdvertiseAddrWANIPv6 string `key:"advertise_addr_wan_ipv6" derived:"advertise_addr_wan if it is IPv6"`
-	// Time after which other agents remove this client from the member list once it has failed. 0 uses their own
-	// setting.
+	// How long other agents keep this client agent in the member list after it fails. If 0, they use their own
+	// reconnect_timeout.
 	AdvertiseReconnectTimeout time.Duration `key:"advertise_reconnect_timeout" default:"0s"`
-	// Return WAN addresses for nodes and services in other datacenters, in HTTP API and DNS responses.
+	// Use WAN addresses in HTTP and DNS responses for nodes and services in other datacenters.
 	TranslateWANAddrs bool `key:"translate_wan_addrs" default:"false"`
-	// Bind address for LAN gossip, within the datacenter.
+	// Address to bind to for LAN gossip (within the datacenter).
 	SerfLAN string `key:"serf_lan" derived:"the value of bind_addr" flag:"serf-lan-bind" debug:"SerfBindAddrLAN"`
-	// Bind address for WAN gossip, between datacenters.
+	// Address to bind to for WAN gossip (between datacenters).
 	SerfWAN string `key:"serf_wan" derived:"the value of bind_addr" flag:"serf-wan-bind" debug:"SerfBindAddrWAN"`
-	// Networks (CIDR) whose members may join the LAN gossip pool. Empty means any.
+	// CIDR ranges from which agents can join the LAN gossip pool. If empty, all addresses are allowed.
 	SerfLANAllowedCIDRs []string `key:"serf_lan_allowed_cidrs" flag:"serf-lan-allowed-cidrs" debug:"SerfAllowedCIDRsLAN"`
-	// Networks (CIDR) whose members may join the WAN gossip pool. Empty means any.
+	// CIDR ranges from which servers can join the WAN gossip pool. If empty, all addresses are allowed.
 	SerfWANAllowedCIDRs []string `key:"serf_wan_allowed_cidrs" flag:"serf-wan-allowed-cidrs" debug:"SerfAllowedCIDRsWAN"`
-	// Additional addresses of this node by name; lan, wan and their _ipv4 and _ipv6 variants are
-	// added automatically.
+	// Additional named addresses for this node. The lan and wan addresses and their _ipv4 and _ipv6 variants are added
+	// automatically.
 	TaggedAddresses map[string]string `key:"tagged_addresses"`
 
-	// Addresses of agents to join at startup: an address, host:port, a template, or provider=... to query aws, azure,
-	// gce, k8s or a command (exec). They are retried until one responds; the agent's own address may be included.
+	// Agents to join at startup. Each entry is an address, host:port, a template, or a provider=... string for cloud
+	// auto-join (aws, azure, gce, k8s, or exec to run a command). The agent retries until a join succeeds. The list can
+	// include the agent's own address.
 	RetryJoin []string `key:"retry_join" flag:"retry-join" debug:"RetryJoinLAN"`
 	// Maximum interval between join attempts. Unlike in Consul, the interval starts short and backs off to this value.
 	RetryInterval time.Duration `key:"retry_interval" default:"30s" flag:"retry-interval" debug:"RetryJoinIntervalLAN"`
-	// Number of join attempts before the agent exits. 0 means no limit.
+	// Maximum number of join attempts before the agent exits. 0 means no limit.
 	RetryMax int `key:"retry_max" default:"0" flag:"retry-max" debug:"RetryJoinMaxAttemptsLAN"`
-	// Addresses of servers in other datacenters to join at startup, as in retry_join. Servers only.
+	// Servers in other datacenters to join at startup, in the same format as retry_join. Servers only.
 	RetryJoinWAN []string `key:"retry_join_wan" flag:"retry-join-wan"`
 	// Maximum interval between WAN join attempts.
 	RetryIntervalWAN time.Duration `key:"retry_interval_wan" default:"30s" flag:"retry-interval-wan" debug:"RetryJoinIntervalWAN"`
-	// Number of WAN join attempts before the agent exits. 0 means no limit.
+	// Maximum number of WAN join attempts before the agent exits. 0 means no limit.
 	RetryMaxWAN int `key:"retry_max_wan" default:"0" flag:"retry-max-wan" debug:"RetryJoinMaxAttemptsWAN"`
-	// Rejoin the known members at startup even if this node previously left gracefully.
+	// Rejoin previously known members at startup, even if this node left the cluster gracefully.
 	RejoinAfterLeave bool `key:"rejoin_after_leave" default:"false" flag:"rejoin"`
 	// Leave the cluster gracefully on SIGTERM.
-	LeaveOnTerminate bool `key:"leave_on_terminate" derived:"true on a client, false on a server" debug:"LeaveOnTerm"`
+	LeaveOnTerminate bool `key:"leave_on_terminate" derived:"true on client agents, false on servers" debug:"LeaveOnTerm"`
 	// Do not leave the cluster on SIGINT.
-	SkipLeaveOnInterrupt bool `key:"skip_leave_on_interrupt" derived:"false on a client, true on a server" debug:"SkipLeaveOnInt"`
-	// Time after which a failed LAN member is removed from the member list. At least 8h.
+	SkipLeaveOnInterrupt bool `key:"skip_leave_on_interrupt" derived:"false on client agents, true on servers" debug:"SkipLeaveOnInt"`
+	// How long a failed LAN member stays in the member list. The recommended minimum is 8h.
 	ReconnectTimeout time.Duration `key:"reconnect_timeout" default:"72h" debug:"ReconnectTimeoutLAN"`
-	// Time after which a failed server in another datacenter is removed from the member list. At least 8h.
+	// How long a failed server in another datacenter stays in the member list. The recommended minimum is 8h.
 	ReconnectTimeoutWAN time.Duration `key:"reconnect_timeout_wan" default:"72h"`
-	// Maximum time that a server may have been down. After that, it does not start with its old data. At least 6h.
+	// Maximum time a server can be offline and still start with its existing data. Must be at least 6h.
 	ServerRejoinAgeMax time.Duration `key:"server_rejoin_age_max" default:"168h"`
-	// Gossip encryption key: 16, 24 or 32 bytes in base64, as printed by ctl keygen. Ignored if data_dir already
-	// contains a keyring.
+	// Base64-encoded gossip encryption key of 16, 24 or 32 bytes. Generate a key with ctl keygen. Ignored if data_dir
+	// already contains a keyring.
 	Encrypt string `key:"encrypt" flag:"encrypt" secret:"yes" debug:"EncryptKey"`
-	// Reject unencrypted gossip. Disable it only while you roll out encryption.
+	// Reject unencrypted gossip. Disable this only while rolling out gossip encryption.
 	EncryptVerifyIncoming bool `key:"encrypt_verify_incoming" default:"true"`
-	// Send only encrypted gossip. Disable it only while you roll out encryption.
+	// Encrypt all outgoing gossip. Disable this only while rolling out gossip encryption.
 	EncryptVerifyOutgoing bool `key:"encrypt_verify_outgoing" default:"true"`
-	// Do not store a keyring in data_dir; use encrypt at every start.
+	// Do not persist the gossip keyring in data_dir. The agent then uses the encrypt setting on every start.
 	DisableKeyringFile bool `key:"disable_keyring_file" default:"false" flag:"disable-keyring-file"`
-	// Do not measure network coordinates by gossip.
+	// Disable network coordinates.
 	DisableCoordinates bool `key:"disable_coordinates" default:"false"`
-	// Maximum rate per second, across all agents, at which agents sync their network coordinates with the servers.
+	// Maximum number of network coordinate updates per second that all agents combined send to the servers.
 	SyncCoordinateRateTarget float64 `key:"sync_coordinate_rate_target" default:"64"`
-	// Minimum interval between this agent's coordinate syncs; in a large cluster it is longer. At least 100ms.
+	// Minimum interval between network coordinate updates from this agent. The actual interval is longer in large
+	// clusters. Must be at least 100ms.
 	SyncCoordinateIntervalMin time.Duration `key:"sync_coordinate_interval_min" default:"15s"`
-	// Minimum session TTL. With a low TTL, the sessions of applications that stall briefly expire. At least 100ms.
+	// Minimum session TTL. With a short TTL, a brief application stall can cause its session to expire. Must be at
+	// least 100ms.
 	SessionTTLMin time.Duration `key:"session_ttl_min" default:"10s"`
-	// Maximum number of previous versions that the servers keep in each KV key's history; 0 keeps none. The leader's
-	// setting applies. More versions need more memory.
+	// Maximum number of previous versions to retain for each KV key. 0 disables KV history. Higher values use more
+	// memory. The value set on the leader applies.
 	KVHistoryMax int `key:"kv_history_max" default:"10"`
-	// Maximum total size of the history of all KV keys, in bytes.
+	// Maximum total size of KV history, in bytes.
 	KVHistoryMaxBytes int `key:"kv_history_max_bytes" default:"67108864"`
-	// DNS domain of this cluster, also used for names in certificates.
+	// DNS domain for the cluster. Also used in certificate names.
 	Domain string `key:"domain" default:"consul." flag:"domain" debug:"DNSDomain"`
-	// Second DNS domain with the same names.
+	// Additional DNS domain that serves the same records as the main domain.
 	AltDomain string `key:"alt_domain" flag:"alt-domain" debug:"DNSAltDomain"`
-	// Upstream DNS servers for other domains: IP addresses, with a port if it is not 53, or templates. Queries for the
-	// agent's own domains are never sent to them.
+	// Upstream DNS servers to forward queries for other domains to. Each entry is an IP address with an optional port
+	// (default 53), or a template. Queries for the agent's own domains are never forwarded.
 	Recursors []string `key:"recursors" flag:"recursor" reload:"yes" debug:"DNSRecursors"`
 
-	// Minimum log level: TRACE, DEBUG, INFO, WARN or ERROR, ignoring case.
+	// Log level: TRACE, DEBUG, INFO, WARN or ERROR (case-insensitive).
 	LogLevel string `key:"log_level" default:"INFO" flag:"log-level" reload:"yes" debug:"Logging.LogLevel"`
-	// Write log lines as JSON.
+	// Write logs in JSON format.
 	LogJSON bool `key:"log_json" default:"false" flag:"log-json" debug:"Logging.LogJSON"`
-	// Additional log file. If it is an existing directory or ends with a slash, the file is ctl.log inside it; Consul
-	// rejects an existing directory without the slash.
+	// Also write logs to this file. If the path is an existing directory or ends with a slash, logs go to ctl.log in
+	// that directory. Unlike in Consul, an existing directory does not need the trailing slash.
 	LogFile string `key:"log_file" flag:"log-file" debug:"Logging.LogFilePath"`
-	// Maximum size of the log file in bytes before it is rotated. 0 means no limit.
+	// Rotate the log file when it reaches this size in bytes. 0 means no limit.
 	LogRotateBytes int `key:"log_rotate_bytes" default:"0" flag:"log-rotate-bytes" debug:"Logging.LogRotateBytes"`
-	// Maximum age of the log file before it is rotated.
+	// Rotate the log file when it reaches this age.
 	LogRotateDuration time.Duration `key:"log_rotate_duration" default:"24h" flag:"log-rotate-duration" debug:"Logging.LogRotateDuration"`
-	// Number of rotated log files to keep: 0 keeps all, -1 none.
+	// Number of rotated log files to retain. Use 0 to retain all files, or -1 to retain none.
 	LogRotateMaxFiles int `key:"log_rotate_max_files" default:"0" flag:"log-rotate-max-files" debug:"Logging.LogRotateMaxFiles"`
-	// Also send the log to syslog.
+	// Also send logs to syslog.
 	EnableSyslog bool `key:"enable_syslog" default:"false" flag:"syslog" debug:"Logging.EnableSyslog"`
-	// Syslog facility: KERN, USER, DAEMON, LOCAL0 to LOCAL7 and so on.
+	// Syslog facility, such as KERN, USER, DAEMON, or LOCAL0 to LOCAL7.
 	SyslogFacility string `key:"syslog_facility" default:"LOCAL0" debug:"Logging.SyslogFacility"`
-	// Reload the configuration when one of its files changes, as ctl reload does.
+	// Reload the configuration automatically when a configuration file changes.
 	AutoReloadConfig bool `key:"auto_reload_config" default:"false" flag:"auto-reload-config"`
 	// File to write the process ID to.
 	PidFile string `key:"pid_file" flag:"pid-file" debug:"PidFile"`
 
-	// Serve profiles at /debug/pprof.
+	// Serve Go profiling data at /debug/pprof.
 	EnableDebug bool `key:"enable_debug" default:"false" reload:"yes"`
-	// Disable remote execution. Has no effect, because remote execution is not implemented yet.
+	// Disable remote execution.
 	DisableRemoteExec bool `key:"disable_remote_exec" default:"true" later:"remote execution" off:"true"`
-	// Accepted without effect: ctl never checks for updates.
+	// Has no effect: ctl never checks for updates.
 	DisableUpdateCheck bool `key:"disable_update_check" default:"false"`
-	// Accepted without effect: ctl never checks for updates.
+	// Has no effect: ctl never checks for updates.
 	DisableAnonymousSignature bool `key:"disable_anonymous_signature" default:"false"`
 	// Allow non-printable characters in URL paths.
 	DisableHTTPUnprintableCharFilter bool `key:"disable_http_unprintable_char_filter" default:"false"`
-	// Default wait time of a blocking query.
+	// Default wait time for blocking queries.
 	DefaultQueryTime time.Duration `key:"default_query_time" default:"300s" flag:"default-query-time"`
-	// Maximum wait time of a blocking query.
+	// Maximum wait time for blocking queries.
 	MaxQueryTime time.Duration `key:"max_query_time" default:"600s" flag:"max-query-time"`
-	// Let any server serve catalog and health reads that set no consistency mode, if its last contact with the leader
-	// is not older than this. 0 keeps them consistent.
+	// Allow stale reads for catalog and health requests that do not specify a consistency mode. Any server that has
+	// heard from the leader within this duration can respond. 0 disables this behavior.
 	DiscoveryMaxStale time.Duration `key:"discovery_max_stale" default:"0s"`
-	// Gossip protocol version, 2 or 3.
+	// Gossip protocol version: 2 or 3.
 	Protocol int `key:"protocol" default:"2" flag:"protocol" debug:"RPCProtocol"`
-	// Raft protocol version. Only 3 exists.
+	// Raft protocol version. Only version 3 is supported.
 	RaftProtocol int `key:"raft_protocol" default:"3" flag:"raft-protocol"`
-	// Number of log entries after which a snapshot is created. Lower values make restarts faster,
-	// higher ones cause less disk load.
+	// Number of new Raft log entries that triggers a snapshot. Lower values speed up restarts; higher values reduce
+	// disk I/O.
 	RaftSnapshotThreshold int `key:"raft_snapshot_threshold" default:"16384" reload:"yes"`
-	// Interval between checks for whether a snapshot is due.
+	// How often to check whether a Raft snapshot is needed.
 	RaftSnapshotInterval time.Duration `key:"raft_snapshot_interval" default:"30s" reload:"yes"`
-	// Number of log entries kept after a snapshot, so that a follower can catch up without installing the snapshot.
+	// Number of Raft log entries to retain after a snapshot, so that a lagging follower can catch up without installing
+	// the snapshot.
 	RaftTrailingLogs int `key:"raft_trailing_logs" default:"10240" reload:"yes"`
-	// Do not use pre-vote before an election.
+	// Disable the Raft pre-vote phase before elections.
 	RaftPrevoteDisabled bool `key:"raft_prevote_disabled" default:"false"`
 
-	// Services to register. They are registered again at every start and reload.
+	// Services to register with this agent. They are re-registered on every start and reload.
 	Services []schema.Definition `key:"services" definition:"service" reload:"yes"`
-	// This agent's health checks, for the node or one of its services.
+	// Node and service health checks to register with this agent.
 	Checks []schema.Definition `key:"checks" definition:"check" reload:"yes"`
-	// Watches: commands to run, or URLs to notify, when cluster data changes.
+	// Watches that run a command or send an HTTP request when cluster data changes.
 	Watches []schema.Definition `key:"watches" definition:"watch" reload:"yes"`
-	// Allow script checks, including those registered over HTTP: everyone who can reach the HTTP API can then run
+	// Allow script checks, including those registered through the HTTP API. Anyone who can reach the API can then run
 	// commands as the agent's user.
 	EnableScriptChecks bool `key:"enable_script_checks" default:"false" flag:"enable-script-checks" debug:"EnableRemoteScriptChecks"`
-	// Allow script checks, but only in configuration files.
+	// Allow script checks only if they are defined in configuration files.
 	EnableLocalScriptChecks bool `key:"enable_local_script_checks" derived:"the value of enable_script_checks" flag:"enable-local-script-checks"`
-	// Average delay before an output-only change to a check is synced to the catalog. A failure reason is synced
-	// immediately, unless it changes very often. 0 syncs every output immediately.
+	// Average delay before a health check is synced to the catalog when only its output has changed. Failure reasons
+	// are synced immediately unless they change very often. 0 syncs every change immediately.
 	CheckUpdateInterval time.Duration `key:"check_update_interval" default:"5m"`
-	// Maximum length of a check's stored output in bytes.
+	// Maximum size of stored health check output, in bytes.
 	CheckOutputMaxSize int `key:"check_output_max_size" default:"4096" flag:"check_output_max_size"`
-	// Let HTTP checks follow redirects to another host or port. A check's target could then read data that only the
-	// agent can reach, because the response is in the check's output.
+	// Allow HTTP checks to follow redirects to a different host or port. Because the response appears in the check
+	// output, a checked service could use a redirect to read data that only the agent can reach.
 	CheckRedirectsToOtherHosts bool `key:"check_redirects_to_other_hosts" default:"false"`
-	// Networks (CIDR) that HTTP, TCP, UDP, gRPC and HTTP/2 checks may connect to; HTTP checks then
-	// use no proxy. Empty means any.
+	// CIDR ranges that HTTP, TCP, UDP, gRPC and HTTP/2 checks are allowed to connect to. If set, HTTP checks do not use
+	// a proxy. If empty, all addresses are allowed.
 	CheckAllowedCIDRs []string `key:"check_allowed_cidrs"`
-	// Do not store check output.
+	// Do not store health check output.
 	DiscardCheckOutput bool `key:"discard_check_output" default:"false" reload:"yes"`
-	// Let TLS checks present this agent's certificate (tls.internal_rpc) and trust its CAs instead of the system's, for
-	// services that require client certificates.
+	// Use the agent's certificate and CAs (tls.internal_rpc) for TLS health checks instead of the system CAs. Enable
+	// this to check services that require client certificates.
 	EnableAgentTLSForChecks bool `key:"enable_agent_tls_for_checks" default:"false"`
 
-	// Merge the service-defaults and proxy-defaults configuration entries into the settings of this agent's proxies.
+	// Apply service-defaults and proxy-defaults config entries to the proxies registered with this agent.
 	EnableCentralServiceConfig bool `key:"enable_central_service_config" default:"true"`
-	// Allow remote operations on this node through any agent in the datacenter: setting maintenance mode on the node
-	// and its services, and reading the agent's log. The agent keeps a connection to a server for this, so its HTTP API
-	// need not be reachable. Without ACLs, everyone who can reach any agent's HTTP API can then do this.
-	RemoteOperations bool `key:"remote_acts" default:"false" debug:"RemoteActs"`
+	// Allow operators to set maintenance mode on this node and its services, and to stream its logs, through any agent
+	// in the datacenter. The agent keeps a connection open to a server, so its own HTTP API does not have to be
+	// reachable. Without ACLs, anyone who can reach the HTTP API of any agent can perform these operations.
+	RemoteOperations bool `key:"remote_operations" default:"false" debug:"RemoteActs"`
 
-	// Token-based ACLs.
+	// Access control list (ACL) settings.
 	ACL ACL `key:"acl"`
-	// Audit log, with a line for each change that a client requests from this agent.
+	// Audit log of the changes that API clients request through this agent.
 	Audit Audit `key:"audit"`
-	// Old name of primary_datacenter that also enables ACLs.
+	// Deprecated alias for primary_datacenter. Setting it also enables ACLs.
 	ACLDatacenter string `key:"acl_datacenter" debug:"ACLDatacenter"`
-	// The agent's ports. 0 or less disables a listener.
+	// Ports the agent listens on. Set a port to 0 or a negative value to disable its listener.
 	Ports Ports `key:"ports"`
-	// Addresses of individual listeners, overriding client_addr.
+	// Bind addresses for individual listeners. These override client_addr.
 	Addresses Addresses `key:"addresses"`
-	// DNS responses.
+	// DNS server settings.
 	DNS DNS `key:"dns_config"`
-	// Owner and mode of the unix sockets in addresses.
+	// Ownership and permissions for the Unix sockets configured in addresses.
 	UnixSockets UnixSockets `key:"unix_sockets"`
-	// The HTTP API.
+	// HTTP API settings.
 	HTTP HTTP `key:"http_config"`
-	// Timing of Raft and of RPCs between agents.
+	// Raft and RPC timing.
 	Performance Performance `key:"performance"`
-	// Limits for clients of this agent.
+	// Connection, rate and size limits.
 	Limits Limits `key:"limits"`
-	// This agent's certificates, and the requirements for its peers' certificates.
+	// TLS certificates and verification settings.
 	TLS TLS `key:"tls"`
-	// Certificates for client agents, issued by the servers instead of read from files.
+	// Automatic TLS certificates for client agents, issued by the servers.
 	AutoEncrypt AutoEncrypt `key:"auto_encrypt"`
-	// Connections to other clusters, which share only exported services.
+	// Cluster peering settings. Peered clusters share only exported services.
 	Peering Peering `key:"peering"`
-	// Timing of LAN gossip, within the datacenter.
+	// Tuning for LAN gossip (within the datacenter).
 	GossipLAN GossipLAN `key:"gossip_lan"`
-	// Timing of WAN gossip, between datacenters.
+	// Tuning for WAN gossip (between datacenters).
 	GossipWAN GossipWAN `key:"gossip_wan"`
 	// Raft log storage.
 	RaftLogStore RaftLogStore `key:"raft_logstore"`
-	// Initial autopilot settings; in a running cluster they are changed through the API.
+	// Initial autopilot settings. Use the API to change them in a running cluster.
 	Autopilot Autopilot `key:"autopilot"`
-	// Scheduled snapshots of the servers' state. The leader saves them if local_storage.path or aws_storage.s3_bucket
-	// is set. Use the same settings on all servers.
+	// Scheduled snapshots of the cluster state. The leader saves snapshots if local_storage.path or
+	// aws_storage.s3_bucket is set. Use the same settings on all servers.
 	SnapshotAgent SnapshotAgent `key:"snapshot_agent"`
-	// Replicas of KV keys from other datacenters, which the leader keeps up to date. Use the same list on all servers.
+	// KV prefixes that the leader replicates from other datacenters. Use the same list on all servers.
 	KVMirrors []schema.Definition `key:"kv_mirrors" definition:"mirror" reload:"yes"`
-	// The service mesh and its CA.
+	// Service mesh and CA settings.
 	Connect Connect `key:"connect"`
-	// Configuration that the agent sends to Envoy proxies.
+	// Settings for the xDS server, which configures Envoy proxies.
 	XDS XDS `key:"xds"`
-	// Service mesh configuration entries.
+	// Service mesh config entries.
 	ConfigEntries Entries `key:"config_entries"`
-	// Decision for connections between services that match no intention: allow or deny. If it is unset,
-	// acl.default_policy decides when ACLs are enabled; otherwise connections are allowed. Set it on the servers: all
-	// agents use their value.
+	// Whether to allow or deny traffic between services when no intention matches. If unset, acl.default_policy applies
+	// when ACLs are enabled, and traffic is allowed otherwise. Set this on the servers; client agents use the servers'
+	// value.
 	DefaultIntentionPolicy string `key:"default_intention_policy"`
-	// The web UI.
+	// Web UI settings.
 	UI UI `key:"ui_config"`
-	// Metrics. The HTTP API always serves them, as JSON and in the Prometheus text format.
+	// Metrics settings. Metrics are always available from the HTTP API in JSON and Prometheus formats.
 	Telemetry Telemetry `key:"telemetry"`
 
 	// DevMode is true with -dev: one server that keeps its data in memory.

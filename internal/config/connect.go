@@ -39,36 +39,36 @@ func (v validator) validateAndFixCAConfig() {
 	switch c.CAProvider {
 	case "consul", "":
 	case "vault", "aws-pca":
-		v.addProblem([]string{"connect.ca_provider"}, `use "consul", the built-in authority`, "the CA provider %q is not supported", c.CAProvider)
+		v.addProblem([]string{"connect.ca_provider"}, `use "consul", the built-in CA`, "CA provider %q is not supported", c.CAProvider)
 	default:
 		v.addProblem([]string{"connect.ca_provider"}, `use "consul"`, "unknown CA provider: %s", c.CAProvider)
 	}
 	if s.ClusterID != "" && !clusterIDPattern().MatchString(s.ClusterID) {
-		v.addWarning(keyPrefix+"cluster_id", "%q cannot be part of a trust domain: it has no effect; use letters, digits, - and _", s.ClusterID)
+		v.addWarning(keyPrefix+"cluster_id", "ignoring %q because it is not valid in a trust domain; use only letters, digits, - and _", s.ClusterID)
 		s.ClusterID = ""
 	}
 	v.validateAndFixCertTTLs(s)
 	if s.PrivateKeyType != "ec" && s.PrivateKeyType != "rsa" {
-		v.warnAndUseDefault(keyPrefix+"private_key_type", "unknown key type %q (known: ec, rsa)", s.PrivateKeyType)
+		v.warnAndUseDefault(keyPrefix+"private_key_type", "unknown key type %q (must be ec or rsa)", s.PrivateKeyType)
 	}
 	if sizes := validPrivateKeyBits(s.PrivateKeyType); !slices.Contains(sizes, s.PrivateKeyBits) {
 		if v.c.isExplicitlySet(keyPrefix + "private_key_bits") {
-			v.addWarning(keyPrefix+"private_key_bits", "a key of type %s must have one of %v bits, not %d: %d is used", s.PrivateKeyType, sizes, s.PrivateKeyBits, sizes[0])
+			v.addWarning(keyPrefix+"private_key_bits", "%s key size must be one of %v bits, got %d; using %d", s.PrivateKeyType, sizes, s.PrivateKeyBits, sizes[0])
 		}
 		s.PrivateKeyBits = sizes[0]
 	}
 	if s.CSRMaxPerSecond < 0 {
-		v.warnAndUseDefault(keyPrefix+"csr_max_per_second", "%v cannot be used. Must be 0, for any number, or more", s.CSRMaxPerSecond)
+		v.warnAndUseDefault(keyPrefix+"csr_max_per_second", "must be 0 (no limit) or greater, got %v", s.CSRMaxPerSecond)
 	}
 	if s.CSRMaxConcurrent < 0 {
-		v.warnAndUseDefault(keyPrefix+"csr_max_concurrent", "%d cannot be used. Must be 0, for any number, or more", s.CSRMaxConcurrent)
+		v.warnAndUseDefault(keyPrefix+"csr_max_concurrent", "must be 0 (no limit) or greater, got %d", s.CSRMaxConcurrent)
 	}
 	if (strings.TrimSpace(s.RootCert) == "") != (strings.TrimSpace(s.PrivateKey) == "") {
 		key, missing := keyPrefix+"root_cert", "private_key"
 		if s.RootCert == "" {
 			key, missing = keyPrefix+"private_key", "root_cert"
 		}
-		v.addProblem([]string{key}, "give both, or neither", "%s is missing", missing)
+		v.addProblem([]string{key}, "set both root_cert and private_key, or neither", "%s is missing", missing)
 	} else if strings.TrimSpace(s.RootCert) != "" {
 		v.warnUnusableRootCert(s)
 	}
@@ -77,7 +77,7 @@ func (v validator) validateAndFixCAConfig() {
 // warnUnusableRootCert warns about a root certificate that the CA cannot use. The servers reject it only when they
 // create the first root, which may be long after this agent starts.
 func (v validator) warnUnusableRootCert(s *CAConfig) {
-	const consequence = "; a new cluster has no certificate authority until this is corrected"
+	const consequence = "; a new cluster cannot initialize its CA until this is fixed"
 	if _, err := certgen.ParseKey([]byte(s.PrivateKey)); err != nil {
 		v.addWarning("connect.ca_config.private_key", "%s"+consequence, err.Error())
 		return
@@ -86,7 +86,7 @@ func (v validator) warnUnusableRootCert(s *CAConfig) {
 	switch {
 	case err != nil:
 	case a.Cert.CheckSignatureFrom(a.Cert) != nil:
-		err = errors.New("root_cert is not self-signed: it is not a root")
+		err = errors.New("root_cert is not a self-signed root certificate")
 	case time.Now().After(a.Cert.NotAfter):
 		err = fmt.Errorf("root_cert expired at %s", a.Cert.NotAfter.UTC().Format(time.RFC3339))
 	}
@@ -99,14 +99,14 @@ func (v validator) warnUnusableRootCert(s *CAConfig) {
 func (v validator) validateAndFixCertTTLs(s *CAConfig) {
 	const keyPrefix = "connect.ca_config."
 	if s.LeafCertTTL < time.Hour || s.LeafCertTTL > 8760*time.Hour {
-		v.warnAndUseDefault(keyPrefix+"leaf_cert_ttl", "a leaf certificate cannot be valid for %s, only for 1h to 8760h", s.LeafCertTTL)
+		v.warnAndUseDefault(keyPrefix+"leaf_cert_ttl", "must be between 1h and 8760h, got %s", s.LeafCertTTL)
 	}
 	atLeast := func(name string, ttl *time.Duration, minimum time.Duration, reason string) {
 		if *ttl >= minimum {
 			return
 		}
 		if v.c.isExplicitlySet(keyPrefix + name) {
-			v.addWarning(keyPrefix+name, "%s is shorter than %s: %s is used", *ttl, reason, minimum)
+			v.addWarning(keyPrefix+name, "%s is shorter than %s; using %s", *ttl, reason, minimum)
 		}
 		*ttl = minimum
 	}

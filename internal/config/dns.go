@@ -17,21 +17,21 @@ func (v validator) validateDNS() {
 		v.warnAndUseDefault("domain", "%q is not a valid DNS domain", c.Domain)
 	}
 	if c.AltDomain != "" && c.AltDomain != "." && !isValidDomain(c.AltDomain) {
-		v.addWarning("alt_domain", "%q is not a valid DNS domain: it has no effect", c.AltDomain)
+		v.addWarning("alt_domain", "ignoring %q because it is not a valid DNS domain", c.AltDomain)
 		c.AltDomain = ""
 	}
 	kinds := []string{"service", "connect", "node", "query", "addr", "virtual", "ingress", c.Datacenter}
 	if first, _, _ := strings.Cut(c.AltDomain, "."); c.AltDomain != "" && slices.Contains(kinds, first) {
-		v.addProblem([]string{"alt_domain"}, "choose a domain that begins with another label", "alt_domain cannot start with {service,connect,node,query,addr,%s}", c.Datacenter)
+		v.addProblem([]string{"alt_domain"}, "use a domain that starts with a different label", "alt_domain cannot start with {service,connect,node,query,addr,%s}", c.Datacenter)
 	}
 	if c.AltDomain == "." {
 		v.addProblem([]string{"alt_domain"}, "remove it", "alt_domain cannot be the root domain")
 	}
 	if s := c.DNS.RecursorStrategy; s != "sequential" && s != "random" {
-		v.warnAndUseDefault("dns_config.recursor_strategy", "unknown strategy %q (known: sequential, random)", s)
+		v.warnAndUseDefault("dns_config.recursor_strategy", "unknown strategy %q (must be sequential or random)", s)
 	}
 	if _, bad := c.DNS.ParseServiceTTLs(); bad != "" {
-		v.addProblem([]string{"dns_config.service_ttl"}, `write it like "10s"`, "the TTL of %q is not a duration: %q", bad, c.DNS.ServiceTTL[bad])
+		v.addProblem([]string{"dns_config.service_ttl"}, `use a duration such as "10s"`, "invalid TTL for %q: %q", bad, c.DNS.ServiceTTL[bad])
 	}
 }
 
@@ -70,7 +70,7 @@ func (r *resolver) resolveRecursors() {
 	for _, t := range r.c.Recursors {
 		text, err := netutil.ExpandTemplate(r.host, t)
 		if err != nil {
-			r.addProblem([]string{key}, "correct the template", "%s", err.Error())
+			r.addProblem([]string{key}, "fix the template", "%s", err.Error())
 			continue
 		}
 		for one := range strings.FieldsSeq(text) {
@@ -80,9 +80,9 @@ func (r *resolver) resolveRecursors() {
 			}
 			switch {
 			case err != nil:
-				r.addProblem([]string{key}, "give an IP address, with or without a port", "%q is not the address of a DNS server", one)
+				r.addProblem([]string{key}, "specify an IP address with an optional port", "invalid DNS server address %q", one)
 			case at.Addr().IsUnspecified():
-				r.addProblem([]string{key}, "give the address of a DNS server", "recursor address cannot be 0.0.0.0, :: or [::]")
+				r.addProblem([]string{key}, "specify the address of a DNS server", "recursor address cannot be 0.0.0.0, :: or [::]")
 			case !slices.Contains(r.rt.Recursors, at.String()):
 				r.rt.Recursors = append(r.rt.Recursors, at.String())
 			}

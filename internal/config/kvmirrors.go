@@ -36,7 +36,7 @@ func (v validator) validateKVMirrors() {
 		return
 	}
 	if !v.c.Server {
-		v.addWarning(key, "only servers copy keys: it has no effect on a client")
+		v.addWarning(key, "ignored on client agents; only servers replicate KV keys")
 	}
 	list := v.c.ParsedKVMirrors()
 	for i, m := range list {
@@ -45,15 +45,16 @@ func (v validator) validateKVMirrors() {
 		}
 		switch {
 		case m.Datacenter == "":
-			fail("name the datacenter to copy from", "datacenter is missing")
+			fail("specify the datacenter to replicate from", "datacenter is missing")
 		case m.Datacenter == strings.ToLower(v.c.Datacenter):
-			fail("name another one, or copy the keys with `ctl kv cp`", "%s is this datacenter", m.Datacenter)
+			fail("specify a different datacenter, or copy the keys with `ctl kv cp`", "%s is the local datacenter", m.Datacenter)
 		case m.Prefix == "":
-			fail("give the beginning of the keys to copy, such as \"config/\"; a copy of all keys would replace all keys of this datacenter", "prefix is missing")
+			fail("specify a key prefix such as \"config/\" (mirroring all keys would replace this datacenter's entire KV store)", "prefix is missing")
 		}
 		for _, other := range list[:i] {
 			if m.Prefix != "" && other.Prefix != "" && (strings.HasPrefix(m.TargetPrefix, other.TargetPrefix) || strings.HasPrefix(other.TargetPrefix, m.TargetPrefix)) {
-				fail("choose another target_prefix", "the copies with the prefix %q overlap with those of another mirror, %q, and each would delete those of the other", m.TargetPrefix, other.TargetPrefix)
+				fail("use a different target_prefix", "target prefix %q overlaps with %q from another mirror, so the mirrors "+
+					"would delete each other's keys", m.TargetPrefix, other.TargetPrefix)
 			}
 		}
 	}

@@ -157,13 +157,13 @@ func (r *resolver) resolveDataDir(home func() (string, error)) {
 	}
 	dir, err := home()
 	if err != nil {
-		r.addProblem([]string{"data_dir"}, "set data_dir (or -data-dir) to a directory this user may write, or use -dev", "data_dir is not set and this user has no home directory: %s", err.Error())
+		r.addProblem([]string{"data_dir"}, "set data_dir (or -data-dir) to a writable directory, or use -dev", "data_dir is not set and the current user has no home directory: %s", err.Error())
 		return
 	}
 	c := *r.rt.Config
 	c.DataDir = filepath.Join(dir, filepath.Base(r.rt.NodeName))
 	r.rt.Config = &c
-	r.addWarning("data_dir", "data_dir is not set: this agent stores its data in %s", c.DataDir)
+	r.addWarning("data_dir", "data_dir is not set; storing data in %s", c.DataDir)
 }
 
 // checkDirsAreNotFiles checks that the directories for the agent's files can exist: none of their parents
@@ -185,7 +185,7 @@ func (r *resolver) checkDirsAreNotFiles(stat func(string) (fs.FileInfo, error)) 
 		}
 	}
 	if info, err := stat(r.c.PidFile); r.c.PidFile != "" && err == nil && info.IsDir() {
-		r.addProblem([]string{"pid_file"}, "name a file in it", "%s is a directory", r.c.PidFile)
+		r.addProblem([]string{"pid_file"}, "specify a file path", "%s is a directory", r.c.PidFile)
 	}
 	for _, d := range all {
 		if d.path == "" || d.key == "data_dir" && r.rt.DevMode {
@@ -193,7 +193,7 @@ func (r *resolver) checkDirsAreNotFiles(stat func(string) (fs.FileInfo, error)) 
 		}
 		info, err := stat(d.path)
 		if errors.Is(err, syscall.ENOTDIR) || err == nil && !info.IsDir() {
-			r.addProblem([]string{d.key}, "name a directory this user may write", "%s is not a directory", d.path)
+			r.addProblem([]string{d.key}, "specify a writable directory", "%s is not a directory", d.path)
 		}
 	}
 }
@@ -206,11 +206,11 @@ func (r *resolver) resolveNodeName(hostname func() (string, error)) {
 		name, err := hostname()
 		switch {
 		case err != nil:
-			r.addProblem([]string{"node_name"}, "set node_name", "the host name cannot be read: %s", err.Error())
+			r.addProblem([]string{"node_name"}, "set node_name", "cannot determine the hostname: %s", err.Error())
 			r.markLastProblemHostSpecific()
 			return
 		case strings.TrimSpace(name) == "":
-			r.addProblem([]string{"node_name"}, "set node_name", "the host has no name")
+			r.addProblem([]string{"node_name"}, "set node_name", "the hostname is empty")
 			r.markLastProblemHostSpecific()
 			return
 		}
@@ -219,9 +219,10 @@ func (r *resolver) resolveNodeName(hostname func() (string, error)) {
 	}
 	switch name := r.rt.NodeName; {
 	case len(name)+len(".")+len(r.c.Datacenter) > maxMemberName:
-		r.addProblem([]string{"node_name"}, "shorten it", "the name is too long: with the datacenter it may have %d bytes", maxMemberName-1)
+		r.addProblem([]string{"node_name"}, "use a shorter name", "node name is too long: the node and datacenter names combined "+
+			"cannot exceed %d bytes", maxMemberName-1)
 	case !utf8.ValidString(name) || strings.ContainsFunc(name, unicode.IsControl):
-		r.addProblem([]string{"node_name"}, "use letters, digits and dashes", "%q has characters that cannot be shown", name)
+		r.addProblem([]string{"node_name"}, "use letters, digits and dashes", "%q contains non-printable characters", name)
 	}
 }
 
@@ -248,7 +249,7 @@ func (r *resolver) resolveAddress(key, text string, fallback netip.Addr) netip.A
 	}
 	ip, err := netutil.ParseAddr(r.host, text)
 	if err != nil {
-		r.addProblem([]string{key}, "give one IP address or a template that yields one", "%s", err.Error())
+		r.addProblem([]string{key}, "specify a single IP address, or a template that resolves to one", "%s", err.Error())
 		if strings.Contains(text, "{{") && (errors.Is(err, netutil.ErrNoAddress) || errors.Is(err, netutil.ErrMultipleAddresses)) {
 			r.markLastProblemHostSpecific()
 		}
@@ -260,7 +261,7 @@ func (r *resolver) resolveAddress(key, text string, fallback netip.Addr) netip.A
 func (r *resolver) resolveSerfAndRPCAddresses() {
 	c := r.c
 	if strings.TrimSpace(c.BindAddr) == "" {
-		r.addProblem([]string{"bind_addr"}, "remove it to listen on every address, or give one", "bind_addr cannot be empty")
+		r.addProblem([]string{"bind_addr"}, "specify an address, or remove the setting to listen on all addresses", "bind_addr cannot be empty")
 		return
 	}
 	bind := r.resolveAddress("bind_addr", c.BindAddr, netip.Addr{})
@@ -300,14 +301,14 @@ func (r *resolver) resolveAdvertiseAddr(bind netip.Addr) netip.Addr {
 		r.markLastProblemHostSpecific()
 	}
 	if ip.IsLoopback() {
-		r.addWarning("advertise_addr", "this machine has only loopback addresses: %s is advertised, at which other machines cannot reach this agent", ip)
+		r.addWarning("advertise_addr", "this host has only loopback addresses; advertising %s, which other hosts cannot reach", ip)
 	}
 	return ip
 }
 
 func (r *resolver) rejectWildcardAdvertise(key string, ip netip.Addr) netip.Addr {
 	if ip.IsValid() && ip.IsUnspecified() {
-		r.addProblem([]string{key}, "give an address others can reach", "Advertise address cannot be 0.0.0.0, :: or [::]")
+		r.addProblem([]string{key}, "specify an address that other agents can reach", "Advertise address cannot be 0.0.0.0, :: or [::]")
 		return netip.Addr{}
 	}
 	return ip
@@ -371,10 +372,10 @@ func (r *resolver) checkPlaintextGRPC() {
 	encrypts := r.c.isExplicitlySet("tls.grpc.cert_file") && grpc.CertFile != "" || grpc.UseAutoCert
 	switch servesTLS := len(r.rt.GRPCTLS) > 0 && r.rt.HasGRPCCertificate(); {
 	case !servesTLS && (verifies || encrypts):
-		r.addProblem([]string{"ports.grpc", "ports.grpc_tls"}, "set ports.grpc_tls and a certificate instead, or remove tls.grpc",
-			"tls.grpc asks for TLS, but proxies would be served only on this port, which never uses TLS")
+		r.addProblem([]string{"ports.grpc", "ports.grpc_tls"}, "use ports.grpc_tls with a certificate instead, or remove tls.grpc",
+			"tls.grpc requires TLS, but proxies can only connect to this plaintext port")
 	case verifies:
-		r.addWarning("ports.grpc", "tls.grpc.verify_incoming does not apply to this port, which serves proxies without TLS: set it to -1")
+		r.addWarning("ports.grpc", "this plaintext port bypasses tls.grpc.verify_incoming; set it to -1 to disable it")
 	}
 }
 
@@ -382,7 +383,7 @@ func (r *resolver) resolveClientListeners() {
 	c := r.c
 	common, err := netutil.ParseEndpoints(r.host, c.ClientAddr)
 	if err != nil {
-		r.addProblem([]string{"client_addr"}, "give IP addresses or a template, separated by spaces", "%s", err.Error())
+		r.addProblem([]string{"client_addr"}, "specify a space-separated list of IP addresses or a template", "%s", err.Error())
 	} else if len(common) == 0 {
 		r.addWarning("client_addr", "client_addr is empty, client services (DNS, HTTP, HTTPS, GRPC) will not be listening for connections")
 	}
@@ -391,14 +392,16 @@ func (r *resolver) resolveClientListeners() {
 	if c.Server || c.DevMode || r.rt.HasGRPCCertificate() {
 		r.rt.GRPCTLS = r.resolveListeners("gRPC over TLS", "addresses.grpc_tls", "ports.grpc_tls", c.Addresses.GRPCTLS, c.Ports.GRPCTLS, common)
 	} else if c.Ports.GRPCTLS > 0 {
-		r.addWarning("ports.grpc_tls", "this agent has no certificate, so it does not serve proxies over TLS: set tls.grpc.cert_file and key_file, or those of tls.defaults")
+		r.addWarning("ports.grpc_tls", "gRPC over TLS is disabled because this agent has no certificate; set cert_file and "+
+			"key_file in tls.grpc or tls.defaults")
 	}
 	r.checkPlaintextGRPC()
 	r.rt.HTTP = r.resolveListeners("HTTP", "addresses.http", "ports.http", c.Addresses.HTTP, c.Ports.HTTP, common)
 	switch https := c.TLS.HTTPS; {
 	case c.Ports.HTTPS <= 0 && !strings.Contains(c.Addresses.HTTPS, "unix://"):
 	case https.KeyFile == "" && !r.rt.HasCertificate():
-		r.addWarning("ports.https", "this agent has no certificate, so it does not serve HTTPS: set tls.https.cert_file and key_file, or those of tls.defaults")
+		r.addWarning("ports.https", "HTTPS is disabled because this agent has no certificate; set cert_file and key_file in "+
+			"tls.https or tls.defaults")
 	default:
 		r.rt.HTTPS = r.resolveListeners("HTTPS", "addresses.https", "ports.https", c.Addresses.HTTPS, c.Ports.HTTPS, common)
 	}
@@ -409,7 +412,7 @@ func (r *resolver) resolveListeners(name, addressKey, portKey, addresses string,
 	if strings.TrimSpace(addresses) != "" {
 		var err error
 		if list, err = netutil.ParseEndpoints(r.host, addresses); err != nil {
-			r.addProblem([]string{addressKey}, "give IP addresses, templates or unix:// paths, separated by spaces", "%s", err.Error())
+			r.addProblem([]string{addressKey}, "specify a space-separated list of IP addresses, templates or unix:// paths", "%s", err.Error())
 		}
 	} else {
 		addressKey = "client_addr"
@@ -419,7 +422,7 @@ func (r *resolver) resolveListeners(name, addressKey, portKey, addresses string,
 		switch {
 		case e.Unix != "" && (name == "DNS" || name == "gRPC over TLS"):
 			if addressKey != "client_addr" {
-				r.addProblem([]string{addressKey}, "give IP addresses", "%s address cannot be a unix socket", name)
+				r.addProblem([]string{addressKey}, "specify IP addresses", "%s address cannot be a unix socket", name)
 			}
 		case e.Unix != "" && name != "HTTP" && addressKey == "client_addr":
 			// This is the socket of plain HTTP.
@@ -445,7 +448,7 @@ func (r *resolver) resolveJoinAddresses() {
 			}
 			text, err := netutil.ExpandTemplate(r.host, t)
 			if err != nil {
-				r.addProblem([]string{key}, "correct the template", "%s", err.Error())
+				r.addProblem([]string{key}, "fix the template", "%s", err.Error())
 				continue
 			}
 			addresses := []string{strings.TrimSpace(text)}
@@ -454,7 +457,7 @@ func (r *resolver) resolveJoinAddresses() {
 			}
 			for _, a := range addresses {
 				if _, _, err := netutil.SplitHostPort(a, 1); err != nil {
-					r.addWarning(key, "%s; this entry is ignored", err.Error())
+					r.addWarning(key, "%s; ignoring this entry", err.Error())
 					continue
 				}
 				list = append(list, a)
@@ -476,11 +479,11 @@ func (r *resolver) parseJoinProviders(key string, texts []string) []joinspec.Ent
 		}
 		e, err := joinspec.Parse(t)
 		if err != nil {
-			r.addWarning(key, "this entry is ignored: %s", err.Error())
+			r.addWarning(key, "ignoring this entry: %s", err.Error())
 			continue
 		}
 		for _, name := range e.UnknownArguments() {
-			r.addWarning(key, "provider %s has no argument %s: it has no effect", e.Provider(), name)
+			r.addWarning(key, "ignoring unknown argument %[2]s for provider %[1]s", e.Provider(), name)
 		}
 		list = append(list, e)
 	}
@@ -495,7 +498,7 @@ func (r *resolver) checkAddressCollisions() {
 				continue
 			}
 			if a.name == b.name {
-				r.addProblem([]string{b.key, "client_addr"}, "keep one of the two addresses", "%s address %v covers %v", b.name, pickWildcardAddr(a.addr, b.addr), pickSpecificAddr(a.addr, b.addr))
+				r.addProblem([]string{b.key, "client_addr"}, "remove one of the two addresses", "%s address %v already includes %v", b.name, pickWildcardAddr(a.addr, b.addr), pickSpecificAddr(a.addr, b.addr))
 				continue
 			}
 			r.addProblem([]string{b.key, a.key}, fmt.Sprintf("change %s or %s", b.key, a.key), "%s address %v already configured for %s", b.name, b.addr, a.name)

@@ -116,14 +116,14 @@ func TestResolveWarnings(t *testing.T) {
 		get        func(*Runtime) any
 		want       any
 	}{
-		{"only loopback", `{}`, newTestHost("127.0.0.1"), "advertise_addr: this machine has only loopback addresses", func(r *Runtime) any { return r.SerfLAN.Advertise.String() }, "127.0.0.1:8301"},
-		{"a provider without an argument it needs", `{"retry_join":["provider=aws access_key_id=AKIA secret_access_key=s3cret","10.0.0.1"]}`, newTestHost("10.0.0.7"), "retry_join: this entry is ignored: provider aws needs tag_key", func(r *Runtime) any { return r.RetryJoin }, []string{"10.0.0.1"}},
-		{"a provider that is not built in", `{"retry_join":["provider=os tag_key=a password=s3cret"]}`, newTestHost("10.0.0.7"), `provider os is not built in: write provider=exec command="discover addrs provider=os tag_key=… password=…"`, func(r *Runtime) any { return len(r.Discover) }, 0},
-		{"an argument that a provider does not have", `{"server":true,"retry_join_wan":["provider=gce tag_value=a region=b"]}`, newTestHost("10.0.0.7"), "retry_join_wan: provider gce has no argument region: it has no effect", func(r *Runtime) any { return r.DiscoverWAN[0].String() }, "provider=gce tag_value=a"},
-		{"invalid addresses to join", `{"retry_join":["","http://a","b:8301","c:x"]}`, newTestHost("10.0.0.7"), `"http://a" is not an address: write host or host:port; this entry is ignored`, func(r *Runtime) any { return r.RetryJoin }, []string{"b:8301"}},
+		{"only loopback", `{}`, newTestHost("127.0.0.1"), "advertise_addr: this host has only loopback addresses", func(r *Runtime) any { return r.SerfLAN.Advertise.String() }, "127.0.0.1:8301"},
+		{"a provider without an argument it needs", `{"retry_join":["provider=aws access_key_id=AKIA secret_access_key=s3cret","10.0.0.1"]}`, newTestHost("10.0.0.7"), "retry_join: ignoring this entry: provider aws requires tag_key", func(r *Runtime) any { return r.RetryJoin }, []string{"10.0.0.1"}},
+		{"a provider that is not built in", `{"retry_join":["provider=os tag_key=a password=s3cret"]}`, newTestHost("10.0.0.7"), `provider os is not built in; use provider=exec command="discover addrs provider=os tag_key=… password=…"`, func(r *Runtime) any { return len(r.Discover) }, 0},
+		{"an argument that a provider does not have", `{"server":true,"retry_join_wan":["provider=gce tag_value=a region=b"]}`, newTestHost("10.0.0.7"), "retry_join_wan: ignoring unknown argument region for provider gce", func(r *Runtime) any { return r.DiscoverWAN[0].String() }, "provider=gce tag_value=a"},
+		{"invalid addresses to join", `{"retry_join":["","http://a","b:8301","c:x"]}`, newTestHost("10.0.0.7"), `"http://a" is not a valid address; use host or host:port; ignoring this entry`, func(r *Runtime) any { return r.RetryJoin }, []string{"b:8301"}},
 		{"an address for HTTPS without a port", `{"addresses":{"https":"0.0.0.0"}}`, newTestHost("10.0.0.7"), "[]", func(r *Runtime) any { return len(r.HTTPS) }, 0},
-		{"HTTPS without a certificate", `{"ports":{"https":8501}}`, newTestHost("10.0.0.7"), "ports.https: this agent has no certificate, so it does not serve HTTPS", func(r *Runtime) any { return len(r.HTTPS) }, 0},
-		{"HTTPS on a socket without a certificate", `{"addresses":{"https":"unix:///x"}}`, newTestHost("10.0.0.7"), "does not serve HTTPS", func(r *Runtime) any { return len(r.HTTPS) }, 0},
+		{"HTTPS without a certificate", `{"ports":{"https":8501}}`, newTestHost("10.0.0.7"), "ports.https: HTTPS is disabled because this agent has no certificate", func(r *Runtime) any { return len(r.HTTPS) }, 0},
+		{"HTTPS on a socket without a certificate", `{"addresses":{"https":"unix:///x"}}`, newTestHost("10.0.0.7"), "HTTPS is disabled", func(r *Runtime) any { return len(r.HTTPS) }, 0},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			cfg, _, err := loadTexts(t, Input{}, c.text)
@@ -167,7 +167,7 @@ func TestDirectoriesThatAreFiles(t *testing.T) {
 			m := newTestHost()
 			m.Stat = os.Stat
 			_, _, err = cfg.Resolve(m)
-			if err == nil || !strings.Contains(err.Error(), c.key+": ") || !strings.Contains(err.Error(), " a directory; name a ") {
+			if err == nil || !strings.Contains(err.Error(), c.key+": ") || !strings.Contains(err.Error(), " a directory; specify a ") {
 				t.Errorf("got %v, want a problem of %s with a directory", err, c.key)
 			}
 		})
@@ -207,24 +207,24 @@ func TestResolveProblems(t *testing.T) {
 	}{
 		{"no private address", `{}`, newTestHost(), "advertise_addr: No private IPv4 address found"},
 		{"several private addresses", `{}`, newTestHost("10.0.0.7", "172.17.0.1"), "Multiple private IPv4 addresses found. Please configure one with 'bind' and/or 'advertise'."},
-		{"bind to several", `{"bind_addr":"{{ two }}"}`, newTestHost(), "a.json:1:14: bind_addr: \"{{ two }}\" names 10.9.0.1 and 10.9.0.2: multiple addresses found; give one IP address"},
-		{"TLS for gRPC without its port", `{"ports":{"grpc":8502},"tls":{"grpc":{"verify_incoming":true}}}`, newTestHost("10.0.0.7"), "ports.grpc: tls.grpc asks for TLS"},
+		{"bind to several", `{"bind_addr":"{{ two }}"}`, newTestHost(), "a.json:1:14: bind_addr: \"{{ two }}\" names 10.9.0.1 and 10.9.0.2: multiple addresses found; specify a single IP address"},
+		{"TLS for gRPC without its port", `{"ports":{"grpc":8502},"tls":{"grpc":{"verify_incoming":true}}}`, newTestHost("10.0.0.7"), "ports.grpc: tls.grpc requires TLS"},
 		{"bind to nothing", `{"bind_addr":""}`, newTestHost(), "bind_addr cannot be empty"},
 		{"bind to a name", `{"bind_addr":"localhost"}`, newTestHost(), `"localhost" is not an IP address`},
-		{"bind to a socket", `{"bind_addr":"unix:///x"}`, newTestHost(), "is a unix socket"},
+		{"bind to a socket", `{"bind_addr":"unix:///x"}`, newTestHost(), "is a Unix socket"},
 		{"bad template", `{"bind_addr":"{{ nope }}"}`, newTestHost(), "no such template"},
 		{"advertise a wildcard", `{"bind_addr":"127.0.0.2","advertise_addr":"0.0.0.0"}`, newTestHost(), "Advertise address cannot be 0.0.0.0, :: or [::]"},
 		{"DNS on a socket", `{"bind_addr":"127.0.0.2","addresses":{"dns":"unix:///x"}}`, newTestHost(), "addresses.dns: DNS address cannot be a unix socket"},
 		{"HTTP on the DNS port", `{"bind_addr":"127.0.0.2","ports":{"http":8600}}`, newTestHost(), "ports.http: HTTP address 127.0.0.1:8600 already configured for DNS"},
 		{"HTTP on the RPC port", `{"bind_addr":"127.0.0.2","server":true,"client_addr":"0.0.0.0","ports":{"http":8300}}`, newTestHost(), "HTTP address 0.0.0.0:8300 already configured for RPC; change ports.http or ports.server"},
 		{"Serf on Serf", `{"bind_addr":"127.0.0.2","server":true,"ports":{"serf_wan":8301}}`, newTestHost(), "ports.serf_wan: Serf Advertised WAN address 127.0.0.2:8301 already configured for Serf Advertised LAN"},
-		{"wildcard and address", `{"bind_addr":"127.0.0.2","ports":{"dns":-1},"client_addr":"0.0.0.0 127.0.0.1"}`, newTestHost(), "HTTP address 0.0.0.0:8500 covers 127.0.0.1:8500"},
-		{"a node name that is too long", `{"bind_addr":"127.0.0.2","node_name":"` + strings.Repeat("a", 252) + `"}`, newTestHost(), "node_name: the name is too long"},
-		{"a node name of two lines", `{"bind_addr":"127.0.0.2","node_name":"a\nb"}`, newTestHost(), "node_name: \"a\\nb\" has characters that cannot be shown"},
-		{"a socket with a path too long", `{"bind_addr":"127.0.0.2","addresses":{"http":"unix:///` + strings.Repeat("a", maxSocketPath) + `"}}`, newTestHost(), fmt.Sprintf("a.json:1:46: addresses.http: the path of a unix socket may have %d bytes", maxSocketPath)},
-		{"two listeners on a socket", `{"bind_addr":"127.0.0.2","addresses":{"http":"unix:///x","https":"unix:///x"},"tls":{"https":{"cert_file":"a","key_file":"b"}}}`, newTestHost(), "addresses.https: the unix socket /x is used twice"},
+		{"wildcard and address", `{"bind_addr":"127.0.0.2","ports":{"dns":-1},"client_addr":"0.0.0.0 127.0.0.1"}`, newTestHost(), "HTTP address 0.0.0.0:8500 already includes 127.0.0.1:8500"},
+		{"a node name that is too long", `{"bind_addr":"127.0.0.2","node_name":"` + strings.Repeat("a", 252) + `"}`, newTestHost(), "node_name: node name is too long"},
+		{"a node name of two lines", `{"bind_addr":"127.0.0.2","node_name":"a\nb"}`, newTestHost(), "node_name: \"a\\nb\" contains non-printable characters"},
+		{"a socket with a path too long", `{"bind_addr":"127.0.0.2","addresses":{"http":"unix:///` + strings.Repeat("a", maxSocketPath) + `"}}`, newTestHost(), fmt.Sprintf("a.json:1:46: addresses.http: unix socket paths are limited to %d bytes", maxSocketPath)},
+		{"two listeners on a socket", `{"bind_addr":"127.0.0.2","addresses":{"http":"unix:///x","https":"unix:///x"},"tls":{"https":{"cert_file":"a","key_file":"b"}}}`, newTestHost(), "addresses.https: unix socket /x is used by more than one listener"},
 		{"a socket with an unknown owner", `{"bind_addr":"127.0.0.2","addresses":{"http":"unix:///x"},"unix_sockets":{"user":"no such user"}}`, newTestHost(), "unix_sockets.user: "},
-		{"no host name", `{"bind_addr":"127.0.0.2"}`, Host{Addresses: fakeHost{}, Hostname: func() (string, error) { return "", nil }}, "the host has no name; set node_name"},
+		{"no host name", `{"bind_addr":"127.0.0.2"}`, Host{Addresses: fakeHost{}, Hostname: func() (string, error) { return "", nil }}, "the hostname is empty; set node_name"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			cfg, _, err := loadTexts(t, Input{}, c.text)

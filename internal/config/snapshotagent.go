@@ -8,52 +8,53 @@ import (
 
 // SnapshotAgent configures scheduled snapshots. The settings are those of Consul's snapshot agent.
 type SnapshotAgent struct {
-	// When snapshots are saved, and how many are kept.
+	// Snapshot schedule and retention.
 	Snapshot SnapshotSchedule `key:"snapshot"`
-	// Snapshots in a directory on the leader's host.
+	// Store snapshots in a directory on the leader's host.
 	LocalStorage LocalStorage `key:"local_storage"`
-	// Snapshots in a bucket on Amazon S3 or an S3-compatible server.
+	// Store snapshots in Amazon S3 or S3-compatible storage.
 	AWSStorage AWSStorage `key:"aws_storage"`
 }
 
 // SnapshotSchedule is the schedule of snapshots.
 type SnapshotSchedule struct {
-	// Interval between snapshots, at least 1s. A failed snapshot is retried sooner. Longer loses more writes if all
-	// servers are lost; shorter causes more load.
+	// Interval between snapshots. Must be at least 1s. Failed snapshots are retried sooner. A longer interval means
+	// more data loss if all servers are lost; a shorter interval adds load.
 	Interval time.Duration `key:"interval" default:"1h" reload:"yes"`
-	// Number of snapshots to keep. Older ones are removed after a new one is stored.
+	// Number of snapshots to retain. Older snapshots are deleted after a new one is saved.
 	Retain int `key:"retain" default:"30" reload:"yes"`
 }
 
 // LocalStorage is a directory for snapshots.
 type LocalStorage struct {
-	// Directory for the snapshots. Each server stores those that it saves while it is the leader, so a
-	// directory that all servers share keeps them together.
+	// Directory to save snapshots in. Snapshots are written by whichever server is the leader, so use a shared
+	// directory to keep them all in one place.
 	Path string `key:"path" reload:"yes"`
 }
 
 // AWSStorage is a bucket for snapshots.
 type AWSStorage struct {
-	// Bucket for the snapshots. If it is set, local_storage has no effect.
+	// S3 bucket to save snapshots in. If set, local_storage is ignored.
 	Bucket string `key:"s3_bucket" reload:"yes"`
-	// Region of the bucket.
-	Region string `key:"s3_region" derived:"that of AWS's environment variables, files or instance metadata" reload:"yes"`
-	// Prefix of the object names in the bucket, without a trailing slash.
+	// AWS region of the bucket.
+	Region string `key:"s3_region" derived:"from AWS environment variables, config files or instance metadata" reload:"yes"`
+	// Prefix for snapshot object keys, without a trailing slash.
 	KeyPrefix string `key:"s3_key_prefix" default:"consul-snapshot" reload:"yes"`
-	// URL of a server other than Amazon's, such as "https://minio.example.com:9000".
+	// URL of an S3-compatible service, such as "https://minio.example.com:9000".
 	Endpoint string `key:"s3_endpoint" reload:"yes"`
-	// Send the bucket name in the path instead of the host name, which many servers other than Amazon's require.
-	ForcePathStyle bool `key:"s3_force_path_style" derived:"true with s3_endpoint, else false" reload:"yes"`
-	// Let the server encrypt the snapshots with keys that it manages (AES-256).
+	// Use path-style URLs, with the bucket name in the path instead of the hostname. Many S3-compatible services
+	// require this.
+	ForcePathStyle bool `key:"s3_force_path_style" derived:"true if s3_endpoint is set, otherwise false" reload:"yes"`
+	// Enable server-side encryption with S3-managed keys (AES-256).
 	ServerSideEncryption bool `key:"s3_server_side_encryption" default:"false" reload:"yes"`
-	// Let the server encrypt the snapshots with an AWS KMS key.
+	// Enable server-side encryption with an AWS KMS key.
 	EnableKMS bool `key:"s3_enable_kms" default:"false" reload:"yes"`
-	// ID of that key.
+	// ID of the KMS key to use with s3_enable_kms.
 	KMSKey string `key:"s3_kms_key" derived:"the account's default key" reload:"yes"`
-	// Access key. Without it, the credentials are those that AWS's own tools use: from the environment,
-	// ~/.aws/credentials, or the role of the container or instance.
+	// AWS access key ID. If unset, credentials come from the standard AWS sources: environment variables,
+	// ~/.aws/credentials, or the container or instance role.
 	AccessKeyID string `key:"access_key_id" secret:"yes" reload:"yes"`
-	// Secret that belongs to access_key_id.
+	// AWS secret access key for access_key_id.
 	SecretAccessKey string `key:"secret_access_key" secret:"yes" reload:"yes"`
 }
 
@@ -82,41 +83,41 @@ func (v validator) validateSnapshotAgent() {
 		return
 	}
 	if !s.Enabled() {
-		v.addProblem(set, "set snapshot_agent.local_storage.path or snapshot_agent.aws_storage.s3_bucket", "no snapshot is saved, because there is no place for it")
+		v.addProblem(set, "set snapshot_agent.local_storage.path or snapshot_agent.aws_storage.s3_bucket", "no snapshot storage is configured")
 	}
 	if s.Snapshot.Interval < time.Second {
-		v.addProblem([]string{keyPrefix + "snapshot.interval"}, `choose a longer time, such as "1h"`, "%v is too short. Must be at least 1s", s.Snapshot.Interval)
+		v.addProblem([]string{keyPrefix + "snapshot.interval"}, `use a longer interval, such as "1h"`, "must be at least 1s, got %v", s.Snapshot.Interval)
 	}
 	if s.Snapshot.Retain < 1 {
-		v.addProblem([]string{keyPrefix + "snapshot.retain"}, "choose a larger number", "%d cannot be used. Must be at least 1", s.Snapshot.Retain)
+		v.addProblem([]string{keyPrefix + "snapshot.retain"}, "use a larger value", "must be at least 1, got %d", s.Snapshot.Retain)
 	}
 	if !v.c.Server {
-		v.addWarning(set[0], "only servers save snapshots: it has no effect on a client")
+		v.addWarning(set[0], "ignored on client agents; only servers save snapshots")
 	}
 	v.validateS3Bucket(&s.AWSStorage)
 	if s.AWSStorage.Bucket != "" && s.LocalStorage.Path != "" {
-		v.addWarning(keyPrefix+"local_storage.path", "it has no effect, because the snapshots are stored in the bucket %s", s.AWSStorage.Bucket)
+		v.addWarning(keyPrefix+"local_storage.path", "ignored because snapshots are stored in the S3 bucket %s", s.AWSStorage.Bucket)
 	}
 }
 
 func (v validator) validateS3Bucket(s *AWSStorage) {
 	const keyPrefix = "snapshot_agent.aws_storage."
 	if strings.ContainsAny(s.Bucket, "/: ") {
-		v.addProblem([]string{keyPrefix + "s3_bucket"}, "write only the name of the bucket; s3_key_prefix is for the path inside", "%q is not the name of a bucket", s.Bucket)
+		v.addProblem([]string{keyPrefix + "s3_bucket"}, "specify only the bucket name, and use s3_key_prefix for a path within the bucket", "invalid bucket name %q", s.Bucket)
 	}
 	if s.Endpoint != "" {
 		u, err := url.Parse(s.Endpoint)
 		if err != nil || (u.Scheme != "https" && u.Scheme != "http") || u.Host == "" || u.User != nil {
-			v.addProblem([]string{keyPrefix + "s3_endpoint"}, `write it like "https://minio.example.com:9000", without credentials`, "it is not the URL of a server")
+			v.addProblem([]string{keyPrefix + "s3_endpoint"}, `use a URL without credentials, such as "https://minio.example.com:9000"`, "invalid endpoint URL")
 		}
 	}
 	switch {
 	case s.AccessKeyID != "" && s.SecretAccessKey == "":
-		v.addProblem([]string{keyPrefix + "access_key_id"}, "set secret_access_key, too, or remove access_key_id", "secret_access_key is missing")
+		v.addProblem([]string{keyPrefix + "access_key_id"}, "set secret_access_key or remove access_key_id", "secret_access_key is missing")
 	case s.AccessKeyID == "" && s.SecretAccessKey != "":
-		v.addProblem([]string{keyPrefix + "secret_access_key"}, "set access_key_id, too, or remove secret_access_key", "access_key_id is missing")
+		v.addProblem([]string{keyPrefix + "secret_access_key"}, "set access_key_id or remove secret_access_key", "access_key_id is missing")
 	}
 	if s.KMSKey != "" && !s.EnableKMS {
-		v.addProblem([]string{keyPrefix + "s3_kms_key"}, "set s3_enable_kms = true, or remove it", "the snapshots are not encrypted with it, because s3_enable_kms is false")
+		v.addProblem([]string{keyPrefix + "s3_kms_key"}, "set s3_enable_kms = true or remove s3_kms_key", "this key would not be used because s3_enable_kms is false")
 	}
 }

@@ -39,7 +39,7 @@ func (r *resolver) resolveSocketOwner() {
 			owner.UID, err = strconv.Atoi(u.Uid)
 		}
 		if err != nil {
-			r.addProblem([]string{"unix_sockets.user"}, "name a user of this machine", "%s", err.Error())
+			r.addProblem([]string{"unix_sockets.user"}, "specify a user that exists on this host", "%s", err.Error())
 		}
 	}
 	if s.Group != "" {
@@ -51,7 +51,7 @@ func (r *resolver) resolveSocketOwner() {
 			owner.GID, err = strconv.Atoi(g.Gid)
 		}
 		if err != nil {
-			r.addProblem([]string{"unix_sockets.group"}, "name a group of this machine", "%s", err.Error())
+			r.addProblem([]string{"unix_sockets.group"}, "specify a group that exists on this host", "%s", err.Error())
 		}
 	}
 	r.rt.Sockets = owner
@@ -74,12 +74,12 @@ func (r *resolver) checkSocketPaths(stat func(string) (fs.FileInfo, error)) {
 			}
 			switch path := l.Address; {
 			case len(path) > maxSocketPath:
-				r.addProblem([]string{setting.key}, "choose a shorter one", "the path of a unix socket may have %d bytes, and %s has %d", maxSocketPath, path, len(path))
+				r.addProblem([]string{setting.key}, "use a shorter path", "unix socket paths are limited to %d bytes, but %s is %d bytes long", maxSocketPath, path, len(path))
 			case seen[path]:
-				r.addProblem([]string{setting.key}, "choose another one", "the unix socket %s is used twice", path)
+				r.addProblem([]string{setting.key}, "use a different path", "unix socket %s is used by more than one listener", path)
 			case stat != nil:
 				if info, err := stat(path); err == nil && info.Mode()&fs.ModeSocket == 0 {
-					r.addProblem([]string{setting.key}, "remove it, or choose another path", "%s exists and is not a socket", path)
+					r.addProblem([]string{setting.key}, "remove the file or use a different path", "%s exists and is not a socket", path)
 				}
 			}
 			seen[l.Address] = true

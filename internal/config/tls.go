@@ -15,101 +15,101 @@ import (
 // TLS configures this agent's certificates, and the requirements for its peers' certificates. Settings missing from a
 // block are inherited from defaults.
 type TLS struct {
-	// Defaults for the other blocks.
+	// Default settings for the other tls blocks.
 	Defaults TLSDefaults `key:"defaults"`
-	// RPCs and Raft between agents, on ports.server.
+	// TLS settings for RPC and Raft traffic on ports.server.
 	InternalRPC TLSInternalRPC `key:"internal_rpc"`
-	// The HTTP API on ports.https.
+	// TLS settings for the HTTPS API on ports.https.
 	HTTPS TLSHTTPS `key:"https"`
-	// Proxies on ports.grpc_tls. If nothing is set here, they inherit the files and restrictions of https.
+	// TLS settings for proxy connections on ports.grpc_tls. If this block is empty, the files and restrictions from
+	// tls.https apply.
 	GRPC TLSGRPC `key:"grpc"`
 }
 
 // TLSDefaults holds the defaults for the other tls blocks.
 type TLSDefaults struct {
-	// File with the CA certificates to trust, in PEM format. Changes are loaded automatically.
+	// Path to a PEM file of trusted CA certificates. Reloaded automatically when it changes.
 	CAFile string `key:"ca_file" reload:"yes" debug:"TLS.Defaults.CAFile"`
-	// Directory with such files, in addition to ca_file.
+	// Path to a directory of PEM-encoded CA certificates to trust in addition to ca_file.
 	CAPath string `key:"ca_path" reload:"yes" debug:"TLS.Defaults.CAPath"`
-	// File with this agent's certificate and its chain, in PEM format. Changes are loaded
-	// automatically.
+	// Path to a PEM file with the agent's certificate chain. Reloaded automatically when it changes.
 	CertFile string `key:"cert_file" reload:"yes" debug:"TLS.Defaults.CertFile"`
-	// File with the private key of that certificate.
+	// Path to the private key for cert_file.
 	KeyFile string `key:"key_file" reload:"yes" debug:"TLS.Defaults.KeyFile"`
-	// Minimum TLS version: TLSv1_0, TLSv1_1, TLSv1_2 or TLSv1_3. TLS_AUTO is the default.
+	// Minimum TLS version: TLSv1_0, TLSv1_1, TLSv1_2 or TLSv1_3. TLS_AUTO selects the default.
 	MinVersion string `key:"tls_min_version" default:"TLSv1_2" debug:"TLS.Defaults.TLSMinVersion"`
-	// Cipher suites for TLS 1.2 and older, separated by commas. Those of TLS 1.3 cannot be
-	// selected.
+	// Comma-separated list of cipher suites for TLS 1.2 and earlier. TLS 1.3 cipher suites are not configurable.
 	CipherSuites string `key:"tls_cipher_suites" debug:"TLS.Defaults.CipherSuites"`
-	// Reject clients without a certificate issued by these CAs.
+	// Require incoming connections to present a client certificate signed by a trusted CA.
 	VerifyIncoming bool `key:"verify_incoming" default:"false" debug:"TLS.Defaults.VerifyIncoming"`
-	// Connect to servers over TLS, and verify that their certificates are issued by these CAs. Otherwise connections to
-	// them are unencrypted.
+	// Use TLS for connections to servers, and verify that their certificates are signed by a trusted CA. If disabled,
+	// these connections are unencrypted.
 	VerifyOutgoing bool `key:"verify_outgoing" default:"false" debug:"TLS.Defaults.VerifyOutgoing"`
-	// Also require that a server's certificate is valid for server.<datacenter>.<domain>; implies verify_outgoing. With
-	// verify_incoming, only agents with such a certificate can take part in consensus.
+	// Require server certificates to be valid for server.<datacenter>.<domain>. Implies verify_outgoing. Combined with
+	// verify_incoming, this prevents agents without a server certificate from taking part in Raft.
 	VerifyServerHostname bool `key:"verify_server_hostname" default:"false" debug:"TLS.Defaults.VerifyServerHostname"`
 }
 
 // TLSInternalRPC is TLS between agents.
 type TLSInternalRPC struct {
-	// As in defaults.
+	// Overrides tls.defaults.ca_file for RPC and Raft.
 	CAFile string `key:"ca_file" derived:"tls.defaults.ca_file" reload:"yes" debug:"TLS.InternalRPC.CAFile"`
-	// As in defaults.
+	// Overrides tls.defaults.ca_path for RPC and Raft.
 	CAPath string `key:"ca_path" derived:"tls.defaults.ca_path" reload:"yes" debug:"TLS.InternalRPC.CAPath"`
-	// As in defaults.
+	// Overrides tls.defaults.cert_file for RPC and Raft.
 	CertFile string `key:"cert_file" derived:"tls.defaults.cert_file" reload:"yes" debug:"TLS.InternalRPC.CertFile"`
-	// As in defaults.
+	// Overrides tls.defaults.key_file for RPC and Raft.
 	KeyFile string `key:"key_file" derived:"tls.defaults.key_file" reload:"yes" debug:"TLS.InternalRPC.KeyFile"`
-	// As in defaults.
+	// Overrides tls.defaults.tls_min_version for RPC and Raft.
 	MinVersion string `key:"tls_min_version" derived:"tls.defaults.tls_min_version" debug:"TLS.InternalRPC.TLSMinVersion"`
-	// As in defaults.
+	// Overrides tls.defaults.tls_cipher_suites for RPC and Raft.
 	CipherSuites string `key:"tls_cipher_suites" derived:"tls.defaults.tls_cipher_suites" debug:"TLS.InternalRPC.CipherSuites"`
-	// As in defaults. A server with this setting rejects unencrypted connections.
+	// Overrides tls.defaults.verify_incoming for RPC and Raft. If enabled, servers reject unencrypted connections.
 	VerifyIncoming bool `key:"verify_incoming" derived:"tls.defaults.verify_incoming" debug:"TLS.InternalRPC.VerifyIncoming"`
-	// As in defaults.
+	// Overrides tls.defaults.verify_outgoing for RPC and Raft.
 	VerifyOutgoing bool `key:"verify_outgoing" derived:"tls.defaults.verify_outgoing" debug:"TLS.InternalRPC.VerifyOutgoing"`
-	// As in defaults.
+	// Overrides tls.defaults.verify_server_hostname for RPC and Raft.
 	VerifyServerHostname bool `key:"verify_server_hostname" derived:"tls.defaults.verify_server_hostname" debug:"TLS.InternalRPC.VerifyServerHostname"`
 }
 
 // TLSHTTPS is TLS on the HTTP API.
 type TLSHTTPS struct {
-	// As in defaults.
+	// Overrides tls.defaults.ca_file for the HTTPS API.
 	CAFile string `key:"ca_file" derived:"tls.defaults.ca_file" reload:"yes" debug:"TLS.HTTPS.CAFile"`
-	// As in defaults.
+	// Overrides tls.defaults.ca_path for the HTTPS API.
 	CAPath string `key:"ca_path" derived:"tls.defaults.ca_path" reload:"yes" debug:"TLS.HTTPS.CAPath"`
-	// As in defaults.
+	// Overrides tls.defaults.cert_file for the HTTPS API.
 	CertFile string `key:"cert_file" derived:"tls.defaults.cert_file" reload:"yes" debug:"TLS.HTTPS.CertFile"`
-	// As in defaults.
+	// Overrides tls.defaults.key_file for the HTTPS API.
 	KeyFile string `key:"key_file" derived:"tls.defaults.key_file" reload:"yes" debug:"TLS.HTTPS.KeyFile"`
-	// As in defaults.
+	// Overrides tls.defaults.tls_min_version for the HTTPS API.
 	MinVersion string `key:"tls_min_version" derived:"tls.defaults.tls_min_version" debug:"TLS.HTTPS.TLSMinVersion"`
-	// As in defaults.
+	// Overrides tls.defaults.tls_cipher_suites for the HTTPS API.
 	CipherSuites string `key:"tls_cipher_suites" derived:"tls.defaults.tls_cipher_suites" debug:"TLS.HTTPS.CipherSuites"`
-	// As in defaults: clients of the API need a certificate, too.
+	// Overrides tls.defaults.verify_incoming for the HTTPS API. If enabled, API clients must present a certificate.
 	VerifyIncoming bool `key:"verify_incoming" derived:"tls.defaults.verify_incoming" debug:"TLS.HTTPS.VerifyIncoming"`
-	// Accepted without effect: this agent does not connect to other HTTP APIs.
+	// Has no effect: the agent does not connect to the HTTP API of other agents.
 	VerifyOutgoing bool `key:"verify_outgoing" derived:"tls.defaults.verify_outgoing" debug:"TLS.HTTPS.VerifyOutgoing"`
 }
 
 // TLSGRPC is TLS for proxies. Peered clusters, which share the port, always use mTLS with mesh certificates.
 type TLSGRPC struct {
-	// As in defaults.
+	// Overrides tls.defaults.ca_file for gRPC.
 	CAFile string `key:"ca_file" derived:"tls.defaults.ca_file" reload:"yes" debug:"TLS.GRPC.CAFile"`
-	// As in defaults.
+	// Overrides tls.defaults.ca_path for gRPC.
 	CAPath string `key:"ca_path" derived:"tls.defaults.ca_path" reload:"yes" debug:"TLS.GRPC.CAPath"`
-	// As in defaults.
+	// Overrides tls.defaults.cert_file for gRPC.
 	CertFile string `key:"cert_file" derived:"tls.defaults.cert_file" reload:"yes" debug:"TLS.GRPC.CertFile"`
-	// As in defaults.
+	// Overrides tls.defaults.key_file for gRPC.
 	KeyFile string `key:"key_file" derived:"tls.defaults.key_file" reload:"yes" debug:"TLS.GRPC.KeyFile"`
-	// As in defaults.
+	// Overrides tls.defaults.tls_min_version for gRPC.
 	MinVersion string `key:"tls_min_version" derived:"tls.defaults.tls_min_version" debug:"TLS.GRPC.TLSMinVersion"`
-	// As in defaults.
+	// Overrides tls.defaults.tls_cipher_suites for gRPC.
 	CipherSuites string `key:"tls_cipher_suites" derived:"tls.defaults.tls_cipher_suites" debug:"TLS.GRPC.CipherSuites"`
-	// As in defaults: proxies need a client certificate. Unless it is set here, it is also on if it is on for https.
+	// Overrides tls.defaults.verify_incoming for gRPC. If enabled, proxies must present a client certificate. If unset,
+	// it is enabled whenever tls.https.verify_incoming is.
 	VerifyIncoming bool `key:"verify_incoming" derived:"tls.defaults.verify_incoming" debug:"TLS.GRPC.VerifyIncoming"`
-	// Use the certificate from auto_encrypt. An agent without cert_file does that in any case.
+	// Use the auto_encrypt certificate for gRPC. Agents without a cert_file always do this.
 	UseAutoCert bool `key:"use_auto_cert" default:"false" debug:"TLS.GRPC.UseAutoCert"`
 }
 
@@ -143,16 +143,15 @@ func (r *Runtime) TLSConfig(log *slog.Logger) tlsconf.Config {
 
 // AutoEncrypt configures the certificates that client agents receive from the servers.
 type AutoEncrypt struct {
-	// Request this client's certificate from the servers. It is used for connections to them and,
-	// without cert_file, for HTTPS. Requires ca_file, which verifies the servers; implies
-	// verify_outgoing.
+	// Request a certificate for this client agent from the servers. The agent uses it for connections to servers, and
+	// for HTTPS if cert_file is unset. Requires ca_file to verify the servers. Implies verify_outgoing.
 	TLS bool `key:"tls" default:"false" debug:"AutoEncryptTLS"`
-	// Issue certificates for client agents, signed by the cluster's CA, and accept them. Everyone who can reach
-	// ports.server can get one. Servers only.
+	// Issue certificates to client agents from the cluster CA, and accept those certificates. Anyone who can reach
+	// ports.server can obtain a certificate. Servers only.
 	AllowTLS bool `key:"allow_tls" default:"false" debug:"AutoEncryptAllowTLS"`
-	// Additional DNS names in this client's certificate.
+	// Additional DNS names (SANs) to include in the client agent's certificate.
 	DNSSAN []string `key:"dns_san" debug:"AutoEncryptDNSSAN"`
-	// Additional addresses in this client's certificate.
+	// Additional IP addresses (SANs) to include in the client agent's certificate.
 	IPSAN []string `key:"ip_san" debug:"AutoEncryptIPSAN"`
 }
 
@@ -161,30 +160,33 @@ func (v validator) validateAutoEncrypt() {
 	a := v.c.AutoEncrypt
 	switch {
 	case a.TLS && v.c.Server:
-		v.addProblem([]string{"auto_encrypt.tls", "server"}, "remove it; servers have their own certificates (tls.defaults.cert_file) and issue those of clients with auto_encrypt.allow_tls", "only client agents get their certificate from the servers")
+		v.addProblem([]string{"auto_encrypt.tls", "server"}, "remove it (servers use tls.defaults.cert_file, and "+
+			"auto_encrypt.allow_tls to issue client certificates)", "only client agents can request a certificate from the servers")
 	case a.AllowTLS && !v.c.Server:
-		v.addProblem([]string{"auto_encrypt.allow_tls", "server"}, "remove it; a client requests a certificate with auto_encrypt.tls", "only servers issue certificates")
+		v.addProblem([]string{"auto_encrypt.allow_tls", "server"}, "use auto_encrypt.tls on client agents instead", "only servers can issue certificates")
 	case a.AllowTLS && !v.c.Connect.Enabled:
-		v.addProblem([]string{"auto_encrypt.allow_tls", "connect.enabled"}, "set connect.enabled to true", "there is no certificate authority without connect")
+		v.addProblem([]string{"auto_encrypt.allow_tls", "connect.enabled"}, "set connect.enabled to true", "issuing certificates requires the service mesh CA, which is disabled")
 	}
 	for _, text := range a.IPSAN {
 		if net.ParseIP(text) == nil {
-			v.addProblem([]string{"auto_encrypt.ip_san"}, "write one such as 10.0.0.7", "%q is not an IP address", text)
+			v.addProblem([]string{"auto_encrypt.ip_san"}, "use an address such as 10.0.0.7", "%q is not an IP address", text)
 		}
 	}
 	for _, name := range a.DNSSAN {
 		if err := certgen.ValidateClientHostname(name); err != nil {
-			v.addProblem([]string{"auto_encrypt.dns_san"}, "use host names of this client", "%s; the servers would not issue a certificate for it", err.Error())
+			v.addProblem([]string{"auto_encrypt.dns_san"}, "use this client agent's own hostnames", "%s, so the servers would reject the certificate request", err.Error())
 		}
 	}
 	rpc := v.c.TLS.InternalRPC
 	if a.AllowTLS && v.c.Server && rpc.CertFile == "" && rpc.KeyFile == "" {
-		v.addWarning("auto_encrypt.allow_tls", "this server has no certificate, so it issues none: set tls.internal_rpc.cert_file and key_file, or those of tls.defaults")
+		v.addWarning("auto_encrypt.allow_tls", "this server cannot issue certificates because it has no certificate of its "+
+			"own; set cert_file and key_file in tls.internal_rpc or tls.defaults")
 		v.c.AutoEncrypt.AllowTLS = false
 		return
 	}
 	if a.AllowTLS && v.c.Server && !rpc.VerifyIncoming {
-		v.addWarning("auto_encrypt.allow_tls", "certificates are issued, but not required: tls.internal_rpc.verify_incoming is off")
+		v.addWarning("auto_encrypt.allow_tls", "client certificates are issued but not required, because "+
+			"tls.internal_rpc.verify_incoming is disabled")
 	}
 }
 
@@ -232,19 +234,20 @@ func (v validator) validateTLS() {
 	} {
 		inherited := func(key string) bool { return b.name != "tls.defaults" && !v.c.isExplicitlySet(b.name+"."+key) }
 		if _, err := tlsconf.ParseVersion(b.version); err != nil && !inherited("tls_min_version") {
-			v.addProblem([]string{b.name + ".tls_min_version"}, "correct it", "%s", err.Error())
+			v.addProblem([]string{b.name + ".tls_min_version"}, "use a supported version", "%s", err.Error())
 		}
 		_, err := tlsconf.ParseCipherSuites(b.suites)
 		switch {
 		case inherited("tls_cipher_suites"):
 		case err != nil:
-			v.addProblem([]string{b.name + ".tls_cipher_suites"}, "correct it", "%s", err.Error())
+			v.addProblem([]string{b.name + ".tls_cipher_suites"}, "use only supported cipher suites", "%s", err.Error())
 		case b.suites != "" && b.version == "TLSv1_3":
-			v.addProblem([]string{b.name + ".tls_cipher_suites", b.name + ".tls_min_version"}, "remove it", "cipher suites cannot be selected for TLS 1.3, which is the minimum version")
+			v.addProblem([]string{b.name + ".tls_cipher_suites", b.name + ".tls_min_version"}, "remove tls_cipher_suites", "cipher suites are not configurable when the minimum version is TLS 1.3")
 		}
 	}
 	rpc := v.c.TLS.InternalRPC
 	if v.c.Server && rpc.VerifyIncoming && !rpc.VerifyServerHostname {
-		v.out.Warn(v.originOfSetting("tls.internal_rpc.verify_incoming"), "tls.internal_rpc.verify_server_hostname", "verify_incoming is on, but verify_server_hostname is not: every agent with a certificate can act as a server")
+		v.out.Warn(v.originOfSetting("tls.internal_rpc.verify_incoming"), "tls.internal_rpc.verify_server_hostname", "verify_incoming is enabled without verify_server_hostname, "+
+			"so any agent with a certificate can act as a server")
 	}
 }

@@ -57,7 +57,7 @@ func (v validator) warnAndUseDefault(key, format string, args ...any) {
 		return
 	}
 	k := Schema().Key(key)
-	v.addWarning(key, format+": the default, "+k.Default+", is used", args...)
+	v.addWarning(key, format+"; using the default ( "+k.Default+")", args...)
 	k.Set(v.c, k.DefaultValue())
 }
 
@@ -111,15 +111,15 @@ func (v validator) validateServerAndBootstrap() {
 	expect := []string{"bootstrap_expect", "server", "bootstrap"}
 	switch {
 	case c.BootstrapExpect < 0:
-		v.addProblem(expect[:1], "give the number of servers, or remove it", "bootstrap_expect cannot be %d. Must be greater than or equal to zero", c.BootstrapExpect)
+		v.addProblem(expect[:1], "set it to the number of servers, or remove it", "bootstrap_expect cannot be %d. Must be greater than or equal to zero", c.BootstrapExpect)
 	case c.DevMode && c.BootstrapExpect > 0:
-		v.addProblem(expect[:1], "remove one of them: -dev is always a cluster of one", "'bootstrap_expect > 0' not allowed in dev mode")
+		v.addProblem(expect[:1], "remove bootstrap_expect or -dev (dev mode always runs a single server)", "'bootstrap_expect > 0' not allowed in dev mode")
 	case c.BootstrapExpect > 0 && !c.Server || !c.Server && c.isExplicitlySet("bootstrap_expect") && c.Bootstrap:
-		v.addProblem(expect, "set server = true, or remove it from clients", "'bootstrap_expect > 0' requires 'server = true'")
+		v.addProblem(expect, "set server = true, or remove this setting from client agents", "'bootstrap_expect > 0' requires 'server = true'")
 	case c.BootstrapExpect > 0 && c.Bootstrap:
-		v.addProblem(expect, "keep bootstrap_expect alone", "'bootstrap_expect > 0' and 'bootstrap = true' are mutually exclusive")
+		v.addProblem(expect, "remove bootstrap", "'bootstrap_expect > 0' and 'bootstrap = true' are mutually exclusive")
 	case c.Bootstrap && !c.Server:
-		v.addProblem([]string{"bootstrap", "server"}, "set server = true, or remove it from clients", "'bootstrap = true' requires 'server = true'")
+		v.addProblem([]string{"bootstrap", "server"}, "set server = true, or remove this setting from client agents", "'bootstrap = true' requires 'server = true'")
 	}
 	if c.Bootstrap && c.Server && !c.DevMode {
 		v.addWarning("bootstrap", "Bootstrap mode enabled! Do not enable unless necessary")
@@ -131,7 +131,7 @@ func (v validator) validateServerAndBootstrap() {
 		v.addProblem([]string{"advertise_reconnect_timeout", "server"}, "remove it from servers", "advertise_reconnect_timeout can only be used on a client")
 	}
 	if !c.Server && len(c.RetryJoinWAN) > 0 {
-		v.addWarning("retry_join_wan", "only servers join other datacenters: it has no effect on a client")
+		v.addWarning("retry_join_wan", "ignored on client agents; only servers join other datacenters")
 	}
 }
 
@@ -149,20 +149,20 @@ func (v validator) warnBootstrapExpect() {
 func (v validator) validateNodeAndDatacenter() {
 	c := v.c
 	if c.DataDir == "" && !c.DevMode && c.isExplicitlySet("data_dir") {
-		v.addProblem([]string{"data_dir"}, "set data_dir (or -data-dir) to a directory this user may write, or use -dev", "data_dir cannot be empty")
+		v.addProblem([]string{"data_dir"}, "set data_dir (or -data-dir) to a writable directory, or use -dev", "data_dir cannot be empty")
 	}
 	for key, name := range map[string]string{"datacenter": c.Datacenter, "primary_datacenter": c.PrimaryDatacenter} {
 		if datacenterName().MatchString(name) || (key == "primary_datacenter" && !c.isExplicitlySet(key)) {
 			continue
 		}
-		v.addProblem([]string{key}, "rename it", "%s can only contain lowercase alphanumeric, - or _ characters. received: %q", key, name)
+		v.addProblem([]string{key}, "use a different name", "%s can only contain lowercase alphanumeric, - or _ characters. received: %q", key, name)
 	}
 	if strings.Contains(c.Datacenter, "_") {
-		v.addWarning("datacenter", "names in certificates cannot contain the underscore in %q", c.Datacenter)
+		v.addWarning("datacenter", "%q contains an underscore, which is not valid in certificate names", c.Datacenter)
 	}
 	if c.NodeID != "" {
 		if id, err := uuid.Parse(c.NodeID); err != nil || len(c.NodeID) != 36 {
-			v.addProblem([]string{"node_id"}, "remove it to let the agent choose one", "%q is not a UUID", c.NodeID)
+			v.addProblem([]string{"node_id"}, "remove it to generate a node ID automatically", "%q is not a UUID", c.NodeID)
 		} else {
 			c.NodeID = id.String()
 		}
@@ -188,20 +188,20 @@ func (v validator) validateNodeMeta() {
 	const key = "node_meta"
 	m := v.c.NodeMeta
 	if len(m) > maxMetaPairs {
-		v.addProblem([]string{key}, "remove some", "%d pairs; at most %d are allowed", len(m), maxMetaPairs)
+		v.addProblem([]string{key}, "remove some pairs", "too many key/value pairs: got %d, but the limit is %d", len(m), maxMetaPairs)
 	}
 	for _, k := range slices.Sorted(maps.Keys(m)) {
 		switch {
 		case !metaKey().MatchString(k):
-			v.addProblem([]string{key}, "use letters, digits, - and _", "the key %q has invalid characters", k)
+			v.addProblem([]string{key}, "use letters, digits, - and _", "key %q contains invalid characters", k)
 		case len(k) > maxMetaKeyLen:
-			v.addProblem([]string{key}, "shorten it", "the key %q is longer than %d bytes", k, maxMetaKeyLen)
+			v.addProblem([]string{key}, "use a shorter key", "key %q is longer than %d bytes", k, maxMetaKeyLen)
 		case strings.HasPrefix(k, api.ReservedMetaPrefix):
-			v.addProblem([]string{key}, "rename it", "the key %q has the reserved prefix consul-", k)
+			v.addProblem([]string{key}, "rename the key", "key %q uses the reserved prefix consul-", k)
 		case len(m[k]) > maxMetaValueLen:
-			v.addProblem([]string{key}, "shorten it", "the value of %q is longer than %d bytes", k, maxMetaValueLen)
+			v.addProblem([]string{key}, "use a shorter value", "value for %q is longer than %d bytes", k, maxMetaValueLen)
 		case !utf8.ValidString(m[k]):
-			v.addProblem([]string{key}, "write it in UTF-8", "the value of %q is not valid text", k)
+			v.addProblem([]string{key}, "encode it as UTF-8", "value for %q contains invalid bytes", k)
 		}
 	}
 }
@@ -211,19 +211,19 @@ func (v validator) validateGossipKey() {
 		return
 	}
 	key, err := base64.StdEncoding.DecodeString(v.c.Encrypt)
-	const advice = "generate a key with: ctl keygen"
+	const advice = "run `ctl keygen` to generate a key"
 	switch {
 	case err != nil:
-		v.addProblem([]string{"encrypt"}, advice, "the gossip key is not base64")
+		v.addProblem([]string{"encrypt"}, advice, "gossip encryption key is not valid base64")
 	case len(key) != 16 && len(key) != 24 && len(key) != 32:
-		v.addProblem([]string{"encrypt"}, advice, "Invalid key: key size must be 16, 24 or 32 bytes, this one has %d", len(key))
+		v.addProblem([]string{"encrypt"}, advice, "Invalid key: key size must be 16, 24 or 32 bytes, got %d", len(key))
 	}
 }
 
 func (v validator) validateLogging() {
 	c := v.c
 	if !slices.Contains([]string{"TRACE", "DEBUG", "INFO", "WARN", "ERROR"}, c.LogLevel) {
-		v.addProblem([]string{"log_level"}, "use one of them", "Invalid log level: %s. Valid log levels are: [TRACE DEBUG INFO WARN ERROR]", strings.ToLower(c.LogLevel))
+		v.addProblem([]string{"log_level"}, "use one of these levels", "Invalid log level: %s. Valid log levels are: [TRACE DEBUG INFO WARN ERROR]", strings.ToLower(c.LogLevel))
 	}
 	facilities := strings.Fields("KERN USER MAIL DAEMON AUTH SYSLOG LPR NEWS UUCP CRON AUTHPRIV FTP LOCAL0 LOCAL1 LOCAL2 LOCAL3 LOCAL4 LOCAL5 LOCAL6 LOCAL7")
 	if c.EnableSyslog && !slices.Contains(facilities, strings.ToUpper(c.SyslogFacility)) {
@@ -242,14 +242,14 @@ func (v validator) validateAudit() {
 		{"type", sink.Type, "file"}, {"format", sink.Format, "json"}, {"delivery_guarantee", sink.DeliveryGuarantee, "best-effort"},
 	} {
 		if s.value != s.only {
-			v.addProblem([]string{"audit.sink." + s.name}, "remove it, or write "+s.only, "%q is not supported: only %q exists", s.value, s.only)
+			v.addProblem([]string{"audit.sink." + s.name}, "remove it or set it to "+s.only, "%q is not supported (the only supported value is %q)", s.value, s.only)
 		}
 	}
 	if mode, err := strconv.ParseUint(sink.Mode, 8, 32); err != nil || mode&0o200 == 0 || mode > 0o777 {
-		v.addProblem([]string{"audit.sink.mode"}, `write an octal mode with which the agent may write the file, such as "0600"`, "invalid mode %q", sink.Mode)
+		v.addProblem([]string{"audit.sink.mode"}, `use an octal mode that is writable by the owner, such as "0600"`, "invalid mode %q", sink.Mode)
 	}
 	if v.c.Audit.Enabled && v.c.DevMode && sink.Path == "" {
-		v.addProblem([]string{"audit.sink.path", "audit.enabled"}, `name a file: sink { path = "…" }`, "an agent with -dev has no directory for the audit log")
+		v.addProblem([]string{"audit.sink.path", "audit.enabled"}, `set a file path with sink { path = "…" }`, "the audit log has no default path in dev mode")
 	}
 }
 
@@ -266,7 +266,7 @@ func (v validator) warnInvalidMetricsSinks() {
 		case s.address == "" || socket && path != "" && len(path) <= maxSocketPath:
 			continue
 		case socket:
-			v.addWarning(s.key, "no metrics are sent: the path of a unix socket has 1 to %d bytes, and %q has %d", maxSocketPath, path, len(path))
+			v.addWarning(s.key, "not sending metrics: unix socket paths must be 1 to %d bytes long, but %q is %d bytes", maxSocketPath, path, len(path))
 			continue
 		}
 		host, name, err := net.SplitHostPort(s.address)
@@ -275,7 +275,7 @@ func (v validator) warnInvalidMetricsSinks() {
 			port, err = net.LookupPort(s.network, name)
 		}
 		if err != nil || port == 0 || strings.ContainsAny(host, " \t\n/") {
-			v.addWarning(s.key, "no metrics are sent: %q is not host:port, such as 127.0.0.1:8125", s.address)
+			v.addWarning(s.key, "not sending metrics: %q is not a host:port address such as 127.0.0.1:8125", s.address)
 		}
 	}
 }
@@ -283,7 +283,8 @@ func (v validator) warnInvalidMetricsSinks() {
 // warnRemoteScriptChecks warns about an agent that runs scripts registered over HTTP.
 func (v validator) warnRemoteScriptChecks() {
 	if v.c.EnableScriptChecks && len(v.c.HTTP.AllowWriteHTTPFrom) == 0 {
-		v.addWarning("enable_script_checks", "everyone who can reach the HTTP API can run programs on this machine: set http_config.allow_write_http_from, or use enable_local_script_checks")
+		v.addWarning("enable_script_checks", "anyone who can reach the HTTP API can run commands on this host; set "+
+			"http_config.allow_write_http_from, or use enable_local_script_checks instead")
 	}
 }
 
@@ -305,15 +306,15 @@ func (v validator) validateAndFixNumbers() {
 	} {
 		switch {
 		case b.hi == b.lo && b.hi != 0 && b.value != b.hi:
-			v.addProblem([]string{b.key}, "remove it", "%d is not supported; only %d is", b.value, b.hi)
+			v.addProblem([]string{b.key}, "remove it", "%d is not supported (the only supported value is %d)", b.value, b.hi)
 		case b.hi > 0 && (b.value < b.lo || b.value > b.hi):
-			v.addProblem([]string{b.key}, "choose a value in that range", "%d cannot be used. Must be between %d and %d", b.value, b.lo, b.hi)
+			v.addProblem([]string{b.key}, "use a value in that range", "must be between %[2]d and %[3]d, got %[1]d", b.value, b.lo, b.hi)
 		case b.value < b.lo:
-			v.addProblem([]string{b.key}, "choose a larger value", "%d cannot be used. Must be at least %d", b.value, b.lo)
+			v.addProblem([]string{b.key}, "use a larger value", "must be at least %[2]d, got %[1]d", b.value, b.lo)
 		}
 	}
 	if rate := c.XDS.UpdateMaxPerSecond; !(rate > 0) {
-		v.warnAndUseDefault("xds.update_max_per_second", "%v cannot be used. Must be more than 0", rate)
+		v.warnAndUseDefault("xds.update_max_per_second", "must be greater than 0, got %v", rate)
 	}
 	for _, b := range []bound{
 		{"protocol", c.Protocol, 2, 3},
@@ -346,9 +347,9 @@ func (v validator) validateAndFixNumbers() {
 	} {
 		switch {
 		case b.value < b.lo:
-			v.warnAndUseDefault(b.key, "%d cannot be used. Must be at least %d", b.value, b.lo)
+			v.warnAndUseDefault(b.key, "must be at least %[2]d, got %[1]d", b.value, b.lo)
 		case b.hi > 0 && b.value > b.hi:
-			v.warnAndUseDefault(b.key, "%d cannot be used. Must be at most %d", b.value, b.hi)
+			v.warnAndUseDefault(b.key, "must be at most %[2]d, got %[1]d", b.value, b.hi)
 		}
 	}
 	v.clampRequestSize("limits.kv_max_value_size", &c.Limits.KVMaxValueSize)
@@ -362,7 +363,7 @@ const maxRequestSize = 30 << 20
 // clampRequestSize lowers a limit to maxRequestSize. The default would reject writes that the operator wants to allow.
 func (v validator) clampRequestSize(key string, size *int) {
 	if *size > maxRequestSize {
-		v.addWarning(key, "%d cannot be used. Must be at most %d, which is used instead", *size, maxRequestSize)
+		v.addWarning(key, "%d is too large; using the maximum (%d)", *size, maxRequestSize)
 		*size = maxRequestSize
 	}
 }
@@ -370,7 +371,7 @@ func (v validator) clampRequestSize(key string, size *int) {
 func (v validator) validateAndFixDurations() {
 	c := v.c
 	if minimum := 6 * time.Hour; c.ServerRejoinAgeMax < minimum {
-		v.addProblem([]string{"server_rejoin_age_max"}, "choose a longer time", "%v is too short. Must be at least %v", c.ServerRejoinAgeMax, minimum)
+		v.addProblem([]string{"server_rejoin_age_max"}, "use a longer duration", "must be at least %[2]v, got %[1]v", c.ServerRejoinAgeMax, minimum)
 	}
 	for _, b := range []struct {
 		key       string
@@ -395,15 +396,15 @@ func (v validator) validateAndFixDurations() {
 		{"acl.token_ttl", c.ACL.TokenTTL, time.Millisecond},
 	} {
 		if b.value < b.lo {
-			v.warnAndUseDefault(b.key, "%v is too short. Must be at least %v", b.value, b.lo)
+			v.warnAndUseDefault(b.key, "must be at least %[2]v, got %[1]v", b.value, b.lo)
 		}
 	}
 	if rate := c.SyncCoordinateRateTarget; rate <= 0 {
-		v.warnAndUseDefault("sync_coordinate_rate_target", "%v cannot be used. Must be greater than 0; use disable_coordinates to disable them", rate)
+		v.warnAndUseDefault("sync_coordinate_rate_target", "must be greater than 0, got %v (to turn coordinates off, set disable_coordinates)", rate)
 	}
 	for key, d := range map[string]time.Duration{"reconnect_timeout": c.ReconnectTimeout, "reconnect_timeout_wan": c.ReconnectTimeoutWAN} {
 		if d < 8*time.Hour {
-			v.addWarning(key, "%v is below the recommended minimum of 8h: members that are unavailable for longer are removed", d)
+			v.addWarning(key, "%v is below the recommended minimum of 8h; members that are down for longer than this are removed", d)
 		}
 	}
 }
@@ -417,7 +418,7 @@ func (v validator) validateNetworkAccess() {
 	} {
 		for _, text := range list {
 			if _, err := netip.ParsePrefix(text); err != nil {
-				v.addProblem([]string{key}, "write it like 10.0.0.0/8", "%q is not a network", text)
+				v.addProblem([]string{key}, "use CIDR notation, such as 10.0.0.0/8", "invalid CIDR range %q", text)
 			}
 		}
 	}
@@ -427,15 +428,15 @@ func (v validator) validateNetworkAccess() {
 		endpoint := strings.Join(parts[:min(3, len(parts))], "/")
 		switch {
 		case !strings.HasPrefix(p, "/"):
-			v.addProblem([]string{"http_config.block_endpoints"}, "begin the path with /", "%q would block nothing", p)
+			v.addProblem([]string{"http_config.block_endpoints"}, "start the path with /", "%q does not match any endpoint", p)
 		case p != strings.TrimSpace(p), endpoint != strings.ToLower(endpoint):
-			v.addProblem([]string{"http_config.block_endpoints"}, "write the path in lower case, without white space around it", "%q would block nothing", p)
+			v.addProblem([]string{"http_config.block_endpoints"}, "use lowercase and remove any surrounding whitespace", "%q does not match any endpoint", p)
 		}
 	}
 	v.validateAllowedHostsAndCORS()
 	if mode := c.UnixSockets.Mode; mode != "" {
 		if n, err := strconv.ParseUint(mode, 8, 32); err != nil || n > 0o777 {
-			v.addProblem([]string{"unix_sockets.mode"}, `write it in octal, like "0770"`, "%q is not a file mode", mode)
+			v.addProblem([]string{"unix_sockets.mode"}, `use an octal mode such as "0770"`, "invalid file mode %q", mode)
 		}
 	}
 }
@@ -452,9 +453,9 @@ func (v validator) validatePorts() {
 	} {
 		switch {
 		case x.port > 65535:
-			v.addProblem([]string{x.key}, "choose one up to 65535", "invalid port: %d", x.port)
+			v.addProblem([]string{x.key}, "the maximum is 65535", "invalid port: %d", x.port)
 		case x.needed && x.port <= 0:
-			v.addProblem([]string{x.key}, "choose one from 1 to 65535", "invalid port: %d. Must be > 0", x.port)
+			v.addProblem([]string{x.key}, "use a port from 1 to 65535", "invalid port: %d. Must be > 0", x.port)
 		}
 	}
 	for _, r := range []struct {
@@ -464,9 +465,9 @@ func (v validator) validatePorts() {
 		first, last := "ports."+r.name+"_min_port", "ports."+r.name+"_max_port"
 		switch {
 		case r.first > r.last:
-			v.addProblem([]string{first, last}, "or set both to 0 to disable these ports", "%[1]s_min_port must be less than %[1]s_max_port", r.name)
+			v.addProblem([]string{first, last}, "fix the range, or set both to 0 to disable it", "%[1]s_min_port must be less than %[1]s_max_port", r.name)
 		case r.last > 65535:
-			v.addProblem([]string{last}, "choose one up to 65535", "invalid port: %d", r.last)
+			v.addProblem([]string{last}, "the maximum is 65535", "invalid port: %d", r.last)
 		}
 	}
 }
@@ -477,7 +478,7 @@ func (v validator) validateEnumsAndUI() {
 	switch c.RaftLogStore.Backend {
 	case "default", "wal", "":
 	case "boltdb":
-		v.addWarning("raft_logstore.backend", "the BoltDB backend is not supported: the write-ahead log is used")
+		v.addWarning("raft_logstore.backend", "the BoltDB backend is not supported; using the write-ahead log instead")
 	default:
 		v.addProblem([]string{"raft_logstore.backend"}, "use default or wal", "unknown backend %q", c.RaftLogStore.Backend)
 	}
@@ -485,12 +486,12 @@ func (v validator) validateEnumsAndUI() {
 		v.addProblem([]string{"limits.request_limits.mode"}, "use disabled, permissive or enforcing", "unknown mode %q", m)
 	}
 	if p := c.DefaultIntentionPolicy; p != "allow" && p != "deny" && p != "" {
-		v.addProblem([]string{"default_intention_policy"}, "use allow or deny", "%q is neither \"allow\" nor \"deny\"", p)
+		v.addProblem([]string{"default_intention_policy"}, "use allow or deny", "unknown policy %q", p)
 	}
 	if c.ACL.Enabled {
 		// "Deny" and "dney" are most likely meant as "deny", so neither may be treated as "allow".
 		if p := c.ACL.DefaultPolicy; p != "allow" && p != "deny" && p != "" {
-			v.addProblem([]string{"acl.default_policy"}, "use allow or deny", "%q is neither \"allow\" nor \"deny\"", p)
+			v.addProblem([]string{"acl.default_policy"}, "use allow or deny", "unknown policy %q", p)
 		}
 		if p := c.ACL.DownPolicy; !slices.Contains([]string{"", "allow", "deny", "extend-cache", "async-cache"}, p) {
 			v.addProblem([]string{"acl.down_policy"}, "use extend-cache, async-cache, deny or allow", "unknown policy %q", p)
@@ -498,17 +499,17 @@ func (v validator) validateEnumsAndUI() {
 	}
 	// A dev agent always has the UI enabled, so a directory may replace it there.
 	if c.UI.Enabled && c.UI.Dir != "" && c.isExplicitlySet("ui_config.enabled") && !c.DevMode {
-		v.addProblem([]string{"ui_config.dir", "ui_config.enabled"}, "keep one of them", "'ui_config.enabled' and 'ui_config.dir' cannot be given together")
+		v.addProblem([]string{"ui_config.dir", "ui_config.enabled"}, "remove one of them", "'ui_config.enabled' and 'ui_config.dir' are mutually exclusive")
 	}
 	switch path := c.UI.ContentPath; {
 	case !uiPath().MatchString(path):
-		v.addProblem([]string{"ui_config.content_path"}, "use letters, digits, /, - and _", "the path %q has invalid characters", path)
+		v.addProblem([]string{"ui_config.content_path"}, "use letters, digits, /, - and _", "path %q contains invalid characters", path)
 	case strings.HasPrefix(strings.Trim(path, "/")+"/", "v1/"):
-		v.addProblem([]string{"ui_config.content_path"}, "use another one, such as /ui/", "the path %q is that of the HTTP API", path)
+		v.addProblem([]string{"ui_config.content_path"}, "use a different path, such as /ui/", "path %q conflicts with the HTTP API", path)
 	}
 	for kind, link := range c.UI.DashboardURLTemplates {
 		if !strings.HasPrefix(link, "http://") && !strings.HasPrefix(link, "https://") {
-			v.addProblem([]string{"ui_config.dashboard_url_templates"}, "begin it with https:// or http://", "the link %q of %s is not a web address", link, kind)
+			v.addProblem([]string{"ui_config.dashboard_url_templates"}, "start it with https:// or http://", "invalid URL %q for %s", link, kind)
 		}
 	}
 }
@@ -520,16 +521,16 @@ func (v validator) validateAllowedHostsAndCORS() {
 		if strings.Contains(entry, "://") {
 			err = new(http.CrossOriginProtection).AddTrustedOrigin(entry)
 		} else if strings.Trim(entry, ".") == "" || strings.ContainsAny(entry, "/* ") {
-			err = errors.New("not a host name")
+			err = errors.New("not a valid hostname")
 		}
 		if err != nil {
-			v.addProblem([]string{"http_config.allowed_hosts"}, `write a name like "consul.example.com", ".example.com" for all names below, or an origin like "https://dash.example.com"`,
-				"%q contains no valid host name: %v", entry, err)
+			v.addProblem([]string{"http_config.allowed_hosts"}, `use a hostname such as "consul.example.com", ".example.com" for all subdomains, or an origin such as "https://dash.example.com"`,
+				"invalid entry %q: %v", entry, err)
 		}
 	}
 	for key, value := range v.c.HTTP.ResponseHeaders {
 		if strings.EqualFold(key, "Access-Control-Allow-Origin") && strings.TrimSpace(value) == "*" {
-			v.addWarning("http_config.response_headers", "%s: * allows every web page to use this API: set only the origins that need it", key)
+			v.addWarning("http_config.response_headers", "\"%s: *\" allows any website to call this API; list only the origins that need access", key)
 		}
 	}
 }

@@ -33,11 +33,12 @@ type Flags struct {
 // of the keys they set. Flags with one dash must be converted to two dashes before fs parses them.
 func Bind(fs *pflag.FlagSet) *Flags {
 	f := &Flags{set: fs, keyOf: map[string]string{}}
-	f.dev = fs.Bool("dev", false, "Run a server that keeps all data in memory, for development.")
-	fs.Var(pathsValue{&f.paths}, "config-file", "File to read, .json or .hcl. May be given several times.")
-	fs.Var(pathsValue{&f.paths}, "config-dir", "Directory whose .json and .hcl files are read, sorted by name. May be given several times.")
-	f.format = fs.String("config-format", "", "Format of every file, whatever its name: hcl or json.")
-	f.fragments = fs.StringArray("hcl", nil, "Fragment of HCL that overrides files and flags. May be given several times.")
+	f.dev = fs.Bool("dev", false, "Run a single in-memory server for development.")
+	fs.Var(pathsValue{&f.paths}, "config-file", "Configuration file to load (.json or .hcl). Can be repeated.")
+	fs.Var(pathsValue{&f.paths}, "config-dir", "Directory of .json and .hcl configuration files to load in alphabetical "+
+		"order. Can be repeated.")
+	f.format = fs.String("config-format", "", "Parse all configuration files as hcl or json, regardless of their extension.")
+	f.fragments = fs.StringArray("hcl", nil, "HCL configuration fragment that overrides files and flags. Can be repeated.")
 	for _, k := range config.Schema().Keys() {
 		if k.Flag != "" {
 			f.registerSettingFlag(k.Flag, k)
@@ -67,7 +68,7 @@ func (f *Flags) registerSettingFlag(name string, k *schema.Key) {
 	v := &settingFlagValue{kind: k.Kind}
 	usage := k.Comment
 	if k.Status == schema.Unimplemented {
-		usage += " (accepted; not built yet: " + k.Capability + ")"
+		usage += " (ignored; not supported yet: " + k.Capability + ")"
 	}
 	flag := f.set.VarPF(v, name, "", usage)
 	if k.Kind == schema.Bool {

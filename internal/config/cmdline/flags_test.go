@@ -48,9 +48,9 @@ func flagLoad(t *testing.T, f hclfile.FS, args ...string) (*config.Config, []hcl
 
 func TestDataInAConfigurationDirectory(t *testing.T) {
 	for _, c := range []struct{ name, file, text, warns, problem string }{
-		{"data of an agent", "server_metadata.json", `{"last_seen_unix":1}`, "contains data of an agent", ""},
-		{"a damaged file of the agent", "server_metadata.json", `{"last_`, "contains data of an agent", ""},
-		{"a file of the agent that is not JSON", "node-id", "0123", "contains data of an agent", ""},
+		{"data of an agent", "server_metadata.json", `{"last_seen_unix":1}`, "contains agent data", ""},
+		{"a damaged file of the agent", "server_metadata.json", `{"last_`, "contains agent data", ""},
+		{"a file of the agent that is not JSON", "node-id", "0123", "contains agent data", ""},
 		{"data of others", "state.json", `{"last_seen_unix":1,"xyzzy_plugh":{}}`, "contains no configuration keys", ""},
 		{"a misspelt key", "x.json", `{"encrpyt":"x"}`, "", `did you mean "encrypt"?`},
 		{"an unknown key and a known one", "x.json", `{"last_seen_unix":1,"server":true}`, "", "last_seen_unix: invalid config key"},
@@ -92,7 +92,7 @@ func TestFlagsLoad(t *testing.T) {
 		{name: "node meta", args: []string{"--dev", "--node-meta=a:1", "--node-meta", "b:2"}, check: func(c *config.Config) any { return c.NodeMeta }, want: map[string]string{"a": "1", "b": "2"}},
 		{name: "config format", args: []string{"--config-file=plain", "--config-format=json"}, check: func(c *config.Config) any { return c.DataDir }, want: "/p"},
 		{name: "bad config format", args: []string{"--config-format=yaml"}, wantErr: `-config-format must be either "hcl" or "json"`},
-		{name: "missing file, nothing invented", args: []string{"--config-file=nope.json"}, wantErr: "nope.json: cannot be read"},
+		{name: "missing file, nothing invented", args: []string{"--config-file=nope.json"}, wantErr: "nope.json: cannot read"},
 		{name: "bad fragment", args: []string{"--dev", "--hcl=a = = b"}, wantErr: "flag -hcl[0]:1:5: not valid HCL"},
 		{name: "flag named in a broken rule", args: []string{"--data-dir=/x", "--bootstrap-expect=3"}, wantErr: "flag -bootstrap-expect: bootstrap_expect: 'bootstrap_expect > 0' requires 'server = true'"},
 	} {

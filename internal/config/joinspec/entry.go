@@ -33,7 +33,7 @@ func Parse(text string) (Entry, error) {
 	e := Entry{arguments}
 	for i, a := range arguments {
 		if slices.ContainsFunc(arguments[:i], func(b argument) bool { return b.name == a.name }) {
-			return Entry{}, fmt.Errorf("%s is given twice: if it is part of a value, put the value in quotes", a.name)
+			return Entry{}, fmt.Errorf("duplicate argument %s; if it is part of a value, quote the value", a.name)
 		}
 	}
 	if err := e.validate(); err != nil {
@@ -51,7 +51,7 @@ func splitArguments(text string) ([]argument, error) {
 		}
 		after, ok := strings.CutPrefix(strings.TrimSpace(after), "=")
 		if !ok || name == "" {
-			return nil, fmt.Errorf("argument %d is not name=value: put a value with white space in quotes", len(list)+1)
+			return nil, fmt.Errorf("argument %d is not in name=value format; quote values that contain whitespace", len(list)+1)
 		}
 		value, after, err := cutValue(after)
 		if err != nil {
@@ -73,7 +73,7 @@ func cutValue(text string) (found, rest string, err error) {
 	return found, rest, err
 }
 
-var errQuote = errors.New("a quote is not closed, or is followed by text without a space")
+var errQuote = errors.New("unterminated quote, or missing space after a closing quote")
 
 // cutWord cuts the first word from text. A name also ends at "=".
 func cutWord(text string, isName bool) (found, rest string, err error) {

@@ -22,7 +22,7 @@ var providers = map[string]providerSpec{
 		secret: []string{"access_key_id", "secret_access_key", "session_token"},
 		check: func(e Entry) error {
 			if s := e.Get("service"); s != "" && s != "ec2" {
-				return fmt.Errorf("service=%s is not built in: write %s", s, e.suggestExecProvider())
+				return fmt.Errorf("service=%s is not built in; use %s", s, e.suggestExecProvider())
 			}
 			if err := e.checkEnumArgument("addr_type", "private_v4", "public_v4", "public_v6"); err != nil {
 				return err
@@ -63,11 +63,11 @@ var providers = map[string]providerSpec{
 				return err
 			}
 			if e.Command() == nil {
-				return fmt.Errorf("command contains no program, or an unclosed quote")
+				return fmt.Errorf("command is empty or has an unterminated quote")
 			}
 			for _, a := range e.arguments {
 				if a.name != "provider" && a.name != "command" {
-					return fmt.Errorf("provider exec has no argument %s: if it belongs to the command, put all of that in quotes", a.name)
+					return fmt.Errorf("unknown argument %s for provider exec; if it is part of the command, quote the whole command", a.name)
 				}
 			}
 			return nil
@@ -78,11 +78,11 @@ var providers = map[string]providerSpec{
 // validate returns an error if the entry can never work.
 func (e Entry) validate() error {
 	if e.Provider() == "" {
-		return fmt.Errorf("provider has no name: it is one of %s", strings.Join(slices.Sorted(maps.Keys(providers)), ", "))
+		return fmt.Errorf("missing provider name; must be one of %s", strings.Join(slices.Sorted(maps.Keys(providers)), ", "))
 	}
 	p, ok := providers[e.Provider()]
 	if !ok {
-		return fmt.Errorf("provider %s is not built in: write %s", e.Provider(), e.suggestExecProvider())
+		return fmt.Errorf("provider %s is not built in; use %s", e.Provider(), e.suggestExecProvider())
 	}
 	return p.check(e)
 }
@@ -109,7 +109,7 @@ func (e Entry) suggestExecProvider() string {
 			b.WriteString(" " + a.name + "=…")
 		}
 	}
-	return b.String() + `" (discover is the program of github.com/hashicorp/go-discover)`
+	return b.String() + `" (requires the discover binary from github.com/hashicorp/go-discover)`
 }
 
 // requireArguments returns an error if one of the arguments is missing or empty. An empty value probably comes from a
@@ -117,7 +117,7 @@ func (e Entry) suggestExecProvider() string {
 func (e Entry) requireArguments(names ...string) error {
 	for _, name := range names {
 		if e.Get(name) == "" {
-			return fmt.Errorf("provider %s needs %s", e.Provider(), name)
+			return fmt.Errorf("provider %s requires %s", e.Provider(), name)
 		}
 	}
 	return nil
@@ -132,7 +132,7 @@ func (e Entry) checkRegexpArgument(name string) error {
 
 func (e Entry) checkEnumArgument(name string, values ...string) error {
 	if v := e.Get(name); v != "" && !slices.Contains(values, v) {
-		return fmt.Errorf("%s is one of %s, not %q", name, strings.Join(values, ", "), v)
+		return fmt.Errorf("%s must be one of %s, got %q", name, strings.Join(values, ", "), v)
 	}
 	return nil
 }

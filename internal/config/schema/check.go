@@ -21,7 +21,7 @@ func (r *Reader) validateAndStoreObject(k *Key, o hclfile.Object, prefix string,
 		name := k.canonicalMemberName(m.Key)
 		path := prefix + name
 		if again := o[last[name]]; last[name] != i {
-			r.out.Warn(m.KeyAt, path, "given again at %s: this value has no effect", again.KeyAt)
+			r.out.Warn(m.KeyAt, path, "this value is ignored because the key is set again at %s", again.KeyAt)
 			continue
 		}
 		child := k.findChild(m.Key)
@@ -42,7 +42,7 @@ func (r *Reader) validateAndStoreObject(k *Key, o hclfile.Object, prefix string,
 // provider, so an unknown one there only causes a warning.
 func (r *Reader) reportUnknownKey(parent *Key, m hclfile.Member, path string) {
 	if parent.Path == "connect.ca_config" {
-		r.out.Warn(m.KeyAt, path, "the built-in certificate authority does not have this setting: it has no effect")
+		r.out.Warn(m.KeyAt, path, "ignored: the built-in CA does not support this setting")
 		return
 	}
 	near := r.schema.suggestSimilarKey(parent, path, m.Key)
@@ -88,9 +88,9 @@ func noEffectWarning(k *Key, v hclfile.Value) string {
 		what = " (" + strings.Join(names, ", ") + ")"
 	}
 	if k.Status == Ignored {
-		return fmt.Sprintf("accepted%s, but it is %s: it has no effect", what, k.Capability)
+		return fmt.Sprintf("ignored%s: %s", what, k.Capability)
 	}
-	text := fmt.Sprintf("accepted%s, but this version of ctl does not have %s yet: it has no effect", what, k.Capability)
+	text := fmt.Sprintf("ignored%s: this version of ctl does not support %s", what, k.Capability)
 	if k.Instead != "" {
 		text += ". Instead, " + k.Instead
 	}
@@ -106,7 +106,7 @@ func (r *Reader) warnAndMapDeprecatedKey(k *Key, keyAt hclfile.Origin, v hclfile
 	}
 	text := fmt.Sprintf("The '%s' field is deprecated. Use the '%s' field instead.", path, k.Replaced)
 	if missing, _ := unsupportedSecurityFeature(target.Path); target.Status == Unimplemented && missing == "" && !isNoOpValue(target, v) {
-		text += " This version of ctl does not have " + target.Capability + " yet: it has no effect."
+		text += " It is ignored because this version of ctl does not support " + target.Capability + " ."
 	}
 	r.out.Warn(keyAt, path, "%s", text)
 	if s, ok := v.Data.(string); ok && k.rename[s] != "" {
@@ -128,11 +128,11 @@ func (r *Reader) convertAndStoreValue(k *Key, v hclfile.Value, path string, isDe
 		o, ok := v.Data.(hclfile.Object)
 		switch {
 		case v.Blocks:
-			advice := "merge them into one"
+			advice := "merge them into a single block"
 			if k.appendTo != "" {
-				advice = fmt.Sprintf("write `%s { … }` for each", k.appendTo)
+				advice = fmt.Sprintf("use a separate `%s { … }` block for each", k.appendTo)
 			}
-			r.out.AddProblem(v.KeyAt[1], path, advice, "given %d times in one file, first at %s", len(v.KeyAt), v.KeyAt[0])
+			r.out.AddProblem(v.KeyAt[1], path, advice, "defined %d times in the same file, first at %s", len(v.KeyAt), v.KeyAt[0])
 		case !ok:
 			r.reportWrongType(k, v, path)
 		default:
@@ -245,7 +245,7 @@ func (r *Reader) parseInteger(n hclfile.Number, at hclfile.Origin, path string) 
 	if err == nil && f == math.Trunc(f) && math.Abs(f) < 1<<53 {
 		return int(f), true
 	}
-	r.out.AddProblem(at, path, "", "expected a number without fraction, got %s", n)
+	r.out.AddProblem(at, path, "", "expected an integer, got %s", n)
 	return nil, false
 }
 
@@ -253,9 +253,9 @@ func (r *Reader) parseDuration(s string, at hclfile.Origin, path string) (any, b
 	d, err := time.ParseDuration(s)
 	switch {
 	case err != nil:
-		r.out.AddProblem(at, path, `write a number with a unit, such as "30s", "5m" or "72h"`, "invalid duration: %q", s)
+		r.out.AddProblem(at, path, `use a number with a unit, such as "30s", "5m" or "72h"`, "invalid duration: %q", s)
 	case d < 0:
-		r.out.Warn(at, path, "the duration %q is negative: 0s is used", s)
+		r.out.Warn(at, path, "duration %q is negative; using 0s", s)
 		return time.Duration(0), true
 	default:
 		return d, true
@@ -294,10 +294,10 @@ func (r *Reader) parseStringMap(k *Key, v hclfile.Value, path string) (any, bool
 	for _, e := range o {
 		text, ok := e.Value.Data.(string)
 		if _, twice := m[e.Key]; twice {
-			r.out.Warn(e.KeyAt, path+"."+e.Key, "given twice: this value is used")
+			r.out.Warn(e.KeyAt, path+"."+e.Key, "duplicate key; using this value")
 		}
 		if !ok && e.Value.Data != nil {
-			r.out.AddProblem(e.Value.At, path+"."+e.Key, "put it in quotes", "expected a string, got %s", e.Value.Describe())
+			r.out.AddProblem(e.Value.At, path+"."+e.Key, "quote the value", "expected a string, got %s", e.Value.Describe())
 			good = false
 		}
 		m[e.Key] = text
@@ -309,7 +309,7 @@ func (r *Reader) parseStringMap(k *Key, v hclfile.Value, path string) (any, bool
 func (r *Reader) reportWrongType(k *Key, v hclfile.Value, path string) {
 	got := v.Describe()
 	if k.Secret {
-		got = "something else"
+		got = "a different type"
 	}
 	r.out.AddProblem(v.At, path, suggestSyntax(k.Kind, v), "expected %v, got %s", k.Kind, got)
 }
@@ -320,23 +320,23 @@ func suggestSyntax(k Kind, v hclfile.Value) string {
 	n, isNumber := v.Data.(hclfile.Number)
 	switch {
 	case k == Bool && isString && slices.Contains([]string{"true", "yes", "on", "1"}, strings.ToLower(s)):
-		return "write true, without quotes"
+		return "use true without quotes"
 	case k == Bool && isString:
-		return "write true or false, without quotes"
+		return "use true or false without quotes"
 	case k == Bool && isNumber:
-		return "write true or false"
+		return "use true or false"
 	case (k == Int || k == Float) && isString:
-		return "write the number without quotes"
+		return "remove the quotes"
 	case k == Duration && isNumber:
-		return fmt.Sprintf(`write it with its unit, such as "%ss"`, n)
+		return fmt.Sprintf(`add a unit, such as "%ss"`, n)
 	case k == Strings && isString:
-		return fmt.Sprintf("write a list: [%q]", s)
+		return fmt.Sprintf("use a list: [%q]", s)
 	case k == String && (isNumber || v.Data == true || v.Data == false):
-		return "put it in quotes"
+		return "quote the value"
 	case k == Objects:
-		return "write a list: [{…}]"
+		return "use a list: [{…}]"
 	}
-	return "correct the type"
+	return "change the value to the expected type"
 }
 
 // isNoOpValue reports whether the value of a key without effect needs no warning, because it enables nothing: false,

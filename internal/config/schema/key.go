@@ -33,8 +33,8 @@ const (
 // String returns the name of the type for error messages and the reference page.
 func (k Kind) String() string {
 	names := [...]string{
-		Bool: "true or false", Int: "a number without fraction", Float: "a number", String: "a string",
-		Duration: "a duration such as \"30s\"", Strings: "a list of strings", StringOrStrings: "a string or a list of strings", StringMap: "an object of strings",
+		Bool: "true or false", Int: "an integer", Float: "a number", String: "a string",
+		Duration: "a duration such as \"30s\"", Strings: "a list of strings", StringOrStrings: "a string or a list of strings", StringMap: "a map of strings",
 		Object: "an object", Objects: "a list of objects", FreeForm: "an object",
 	}
 	if int(k) < len(names) {
@@ -70,7 +70,7 @@ type Key struct {
 	Path       string // dotted, such as ports.http
 	Kind       Kind
 	Status     Status
-	Capability string // missing capability that an Unimplemented or Ignored key needs
+	Capability string // the capability that an Unimplemented key needs, or the reason why a key is Ignored or Forbidden
 	Instead    string // what to do without the capability, as an imperative; may be empty
 	Default    string // text form; empty if there is none
 	Derived    string // how the default is determined if it is not constant

@@ -18,7 +18,7 @@ func rejectUnsafeToIgnore(settings []Setting, out *hclfile.Report) {
 		}
 		if missing, advice := unsupportedSecurityFeature(s.Key.Path); missing != "" && !isZero(s.Data) {
 			out.RemoveWarnings(s.Key.Path)
-			out.AddProblem(s.At, s.Key.Path, advice, "requires %s, which this version of ctl does not support yet; ctl does not start, because it would run without that protection", missing)
+			out.AddProblem(s.At, s.Key.Path, advice, "this version of ctl does not support %s, and starting without it would be insecure", missing)
 		}
 	}
 }
@@ -26,7 +26,7 @@ func rejectUnsafeToIgnore(settings []Setting, out *hclfile.Report) {
 // unsupportedSecurityFeature returns the protection that a key requests, and the advice to run without it.
 // Both are empty for other keys.
 func unsupportedSecurityFeature(path string) (missing, advice string) {
-	const removeIt = "remove it to run without TLS, for example inside a private network"
+	const removeIt = "remove this setting to run without TLS (for example, on a private network)"
 	switch {
 	case path == "auto_config.enabled", path == "auto_config.authorization.enabled":
 		return "automatic configuration with certificates (auto_config)", removeIt

@@ -63,11 +63,11 @@ func (r *Reader) ReadFile(f hclfile.File) {
 	}
 	o, ok := v.Data.(hclfile.Object)
 	if !ok {
-		r.out.AddProblem(v.At, "", `write { "key": value, … }`, "a configuration must be an object, not %s", v.Describe())
+		r.out.AddProblem(v.At, "", `use { "key": value, … }`, "configuration must be an object, got %s", v.Describe())
 		return
 	}
 	if f.Found && r.hasNoConfigKeys(o) {
-		r.out.Warn(v.At, "", "this file contains no configuration keys: it is ignored")
+		r.out.Warn(v.At, "", "ignoring this file because it contains no configuration keys")
 		return
 	}
 	r.validateAndStoreObject(r.schema.root, o, "", false, true)

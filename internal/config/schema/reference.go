@@ -107,15 +107,15 @@ func supportStatusNote(k *Key) string {
 	switch k.Status {
 	case Unimplemented:
 		if missing, _ := unsupportedSecurityFeature(k.Path); missing != "" {
-			return " Refused: the agent does not start, because it does not support " + k.Capability + " yet."
+			return " Rejected at startup: ctl does not support " + k.Capability + " yet."
 		}
-		return " Accepted with a warning: ctl does not support " + k.Capability + " yet."
+		return " Ignored: ctl does not support " + k.Capability + " yet."
 	case Ignored:
-		return " Accepted with a warning, without effect: it is " + k.Capability + "."
+		return " Ignored: " + k.Capability + "."
 	case Enterprise:
-		return " Consul Enterprise: accepted with a warning, without effect."
+		return " Ignored: Consul Enterprise only."
 	case Forbidden:
-		return " Consul Enterprise: refused."
+		return " Rejected at startup: Consul Enterprise only."
 	default:
 		return ""
 	}
@@ -130,10 +130,14 @@ func (s *Schema) MarkdownReference() []byte {
 		has         func(*Key) bool
 	}{
 		{"Settings", "", func(k *Key) bool { return k.appendTo != "" || k.HasField() && k.Kind != Object }},
-		{"Settings of later capabilities", "These settings are accepted, with the types below. Each causes a warning and has no effect yet. With those marked *refused* the agent does not start, because it would run without a protection that the configuration requires.\n\n",
+		{"Settings not supported yet", `These settings configure features that ctl does not support yet. The agent ignores them and logs a warning. Settings marked *rejected at startup* stop the agent from starting, because ignoring them would be insecure.
+
+`,
 			func(k *Key) bool { return !k.HasField() && k.Status == Unimplemented && k.Kind != Object }},
-		{"Old names", "Each causes a warning. If both names are set, the new one is used.\n\n", func(k *Key) bool { return k.Status == Deprecated }},
-		{"Settings without effect", "", func(k *Key) bool {
+		{"Deprecated settings", `These names still work, but the agent logs a warning. If both the old and the new name are set, the new name takes precedence, except that lists are combined.
+
+`, func(k *Key) bool { return k.Status == Deprecated }},
+		{"Ignored settings", "These Consul settings do not apply to ctl. Unless noted, the agent ignores them and logs a warning.\n\n", func(k *Key) bool {
 			return !k.HasField() && (k.Status == Ignored || k.Status == Enterprise || k.Status == Forbidden) && k.Kind != Object
 		}},
 	} {
@@ -148,30 +152,29 @@ func (s *Schema) MarkdownReference() []byte {
 	return []byte(b.String())
 }
 
-const referenceHead = `# Agent configuration
-
-<!-- Generated from internal/config by go generate; do not edit. -->
-
-An agent reads the files given with -config-file and the .json and .hcl files in
-the directories given with -config-dir, in the order of the command line. Files
-in a directory are sorted by name. Sources are applied in this order, and later
-values override earlier ones:
-
-1. the defaults below, and those of -dev,
-2. flags with lists, such as -retry-join,
-3. files,
-4. all other flags,
-5. -hcl fragments.
-
-Lists are joined, objects are merged key by key, all other values are replaced.
-Keys may be written as below or as in the HTTP API; case and underscores are
-ignored. An unknown key or a wrong type is an error that shows file, line and
-key. If a key is set twice in one file, the last value is used; an invalid value
-is replaced by the default; both cause a warning. Files named .hcl may contain
-JSON. Durations are texts such as "30s", "5m", "72h". Addresses may be go-sockaddr
-templates such as {{ GetInterfaceIP "eth0" }}. Keys marked "Reload" take effect
-with ctl reload or SIGHUP; all others need a restart.
-`
+const referenceHead = "# Agent configuration\n\n" +
+	"<!-- Generated from internal/config by go generate; do not edit. -->\n\n" +
+	"This page lists every agent setting, with its default value and command-line flag.\n\n" +
+	"The agent loads each `-config-file`, and the `.json` and `.hcl` files in each\n" +
+	"`-config-dir`, in command-line order. Files in a directory are loaded in\n" +
+	"alphabetical order. Configuration sources are merged in the following order, with\n" +
+	"later sources taking precedence:\n\n" +
+	"1. Defaults, including the `-dev` defaults\n" +
+	"2. List flags, such as `-retry-join`\n" +
+	"3. Configuration files\n" +
+	"4. All other flags\n" +
+	"5. `-hcl` fragments\n\n" +
+	"Lists are concatenated, objects are merged key by key, and all other values are\n" +
+	"replaced.\n\n- Keys ignore case and underscores, so you can also use the HTTP API spelling.\n- An unknown " +
+	"key or a value of the wrong type is an error. The message includes the\n" +
+	"  file, line and key.\n" +
+	"- If a key appears twice in the same file, the agent logs a warning and uses the last value.\n" +
+	"- If an invalid value has a safe default, the agent logs a warning and uses the default.\n" +
+	"- `.hcl` files can also contain JSON.\n" +
+	"- Durations are strings such as `\"30s\"`, `\"5m\"` or `\"72h\"`.\n" +
+	"- Addresses can be go-sockaddr templates, such as `{{ GetInterfaceIP \"eth0\" }}`.\n" +
+	"- To apply a setting marked \"yes\" in the Reload column, run `ctl reload` or send\n" +
+	"  SIGHUP. All other settings require a restart.\n"
 
 func markdownReferenceRow(k *Key) string {
 	def := k.Derived

@@ -57,8 +57,8 @@ func New(settings reflect.Type, comments map[string]string) *Schema {
 	s.addDefinitionKeys(watchDefinition, watchKeySpecs())
 	s.addDefinitionKeys(mirrorDefinition, kvMirrorKeySpecs())
 	s.addKeysFromStruct(settings, "", nil)
-	s.addSingularKey("service", "services", serviceDefinition, "A service this agent registers, beside those of services.")
-	s.addSingularKey("check", "checks", checkDefinition, "A health check of this agent, beside those of checks.")
+	s.addSingularKey("service", "services", serviceDefinition, "A single service to register, in addition to those in services.")
+	s.addSingularKey("check", "checks", checkDefinition, "A single health check to register, in addition to those in checks.")
 	for _, g := range unsupportedKeyGroups() {
 		s.addUnsupportedKeys(g)
 	}
@@ -78,9 +78,9 @@ func (s *Schema) Key(path string) *Key { return s.byPath[path] }
 // deprecatedAliasDoc returns the comment of an old name.
 func deprecatedAliasDoc(newName string) string {
 	if newName == "" {
-		return "Old setting without meaning."
+		return "Deprecated. Has no effect."
 	}
-	return "Old name of " + newName + "."
+	return "Deprecated alias for " + newName + "."
 }
 
 // addKey adds a key to its parent, which must exist.

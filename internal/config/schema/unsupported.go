@@ -7,82 +7,83 @@ package schema
 // warning; neither does a block with enabled = false.
 func unsupportedKeyGroups() []keyGroup {
 	return []keyGroup{
-		{capability: "proxies of the service mesh", rows: []keySpec{
-			{"ports.proxy_min_port", Int, reloadNo, "20000", "First port for managed proxies."},
-			{"ports.proxy_max_port", Int, reloadNo, "20255", "Last port for managed proxies."},
+		{capability: "managed proxies", rows: []keySpec{
+			{"ports.proxy_min_port", Int, reloadNo, "20000", "Start of the port range for managed proxies."},
+			{"ports.proxy_max_port", Int, reloadNo, "20255", "End of the port range for managed proxies."},
 		}},
-		{status: Ignored, capability: "a property of the program, not a setting", rows: []keySpec{
-			{"version", String, reloadNo, "", "Version of the agent; test programs write it into every configuration."},
+		{status: Ignored, capability: "the version is built into the binary", rows: []keySpec{
+			{"version", String, reloadNo, "", "Agent version, which some test tools add to every configuration."},
 		}},
-		{status: Ignored, capability: "not needed, because a server's certificate is valid for server.<datacenter>.<domain>", rows: []keySpec{
+		{status: Ignored, capability: "server certificates are always verified against server.<datacenter>.<domain>", rows: []keySpec{
 			{"server_name", String, reloadNo, "", "Name in this server's certificate."},
 		}},
 		{capability: "automatic configuration", rows: autoConfigKeySpecs()},
 		{
-			capability: "connections of servers through mesh gateways",
-			instead: "let the servers of all datacenters reach each other at ports.server and ports.serf_wan, or make separate clusters and peer " +
-				"them, which works through mesh gateways",
+			capability: "WAN federation through mesh gateways",
+			instead: "make sure that servers in all datacenters can reach each other on ports.server and ports.serf_wan, or " +
+				"use cluster peering, which works through mesh gateways",
 			rows: gatewayFederationKeySpecs(),
 		},
 		{capability: "charts in the web UI", rows: []keySpec{
-			{"ui_config.metrics_provider", String, reloadYes, "", "Source of the UI's charts."},
-			{"ui_config.metrics_provider_files", Strings, reloadYes, "", "JavaScript files of the provider."},
-			{"ui_config.metrics_provider_options_json", String, reloadYes, "", "Options of the provider, as JSON."},
-			{"ui_config.metrics_proxy", Object, reloadYes, "", "Access to a metrics server through the agent."},
+			{"ui_config.metrics_provider", String, reloadYes, "", "Metrics provider for web UI charts."},
+			{"ui_config.metrics_provider_files", Strings, reloadYes, "", "JavaScript files that implement the metrics provider."},
+			{"ui_config.metrics_provider_options_json", String, reloadYes, "", "Metrics provider options, as JSON."},
+			{"ui_config.metrics_proxy", Object, reloadYes, "", "Proxy requests to a metrics server through the agent."},
 			{"ui_config.metrics_proxy.base_url", String, reloadYes, "", "URL of the metrics server."},
-			{"ui_config.metrics_proxy.add_headers", Objects, reloadYes, "", "Headers added to requests."},
-			{"ui_config.metrics_proxy.add_headers.name", String, reloadYes, "", "Name of the header."},
-			{"ui_config.metrics_proxy.add_headers.value", String, reloadYes, "", "Value of the header."},
-			{"ui_config.metrics_proxy.path_allowlist", Strings, reloadYes, "", "Allowed paths."},
+			{"ui_config.metrics_proxy.add_headers", Objects, reloadYes, "", "Headers to add to proxied requests."},
+			{"ui_config.metrics_proxy.add_headers.name", String, reloadYes, "", "Header name."},
+			{"ui_config.metrics_proxy.add_headers.value", String, reloadYes, "", "Header value."},
+			{"ui_config.metrics_proxy.path_allowlist", Strings, reloadYes, "", "Paths that can be proxied."},
 		}},
-		{status: Ignored, capability: "not needed, because connections to metrics servers are always retried", rows: []keySpec{
-			{"telemetry.retry_failed_connection", Bool, reloadNo, "true", "Retry a metrics server that could not be reached at the start."},
+		{status: Ignored, capability: "connections to metrics servers are always retried", rows: []keySpec{
+			{"telemetry.retry_failed_connection", Bool, reloadNo, "true", "Retry connecting to a metrics server that is unreachable at startup."},
 		}},
-		{status: Ignored, capability: "a task for an exporter of the machine's metrics", rows: []keySpec{
-			{"telemetry.enable_host_metrics", Bool, reloadNo, "false", "Publish metrics of the machine."},
+		{status: Ignored, capability: "use a dedicated exporter for host metrics", rows: []keySpec{
+			{"telemetry.enable_host_metrics", Bool, reloadNo, "false", "Report host metrics."},
 		}},
-		{status: Ignored, capability: "not needed, because an agent's cache receives every change", rows: []keySpec{
-			{"cache", Object, reloadYes, "", "The agent's cache."},
-			{"cache.entry_fetch_rate", Float, reloadYes, "", "Refreshes of an entry per second."},
-			{"cache.entry_fetch_max_burst", Int, reloadYes, "2", "Burst above this rate."},
-			{"use_streaming_backend", Bool, reloadNo, "true", "Keep views up to date by a stream."},
-			{"rpc", Object, reloadNo, "", "Requests between agents."},
-			{"rpc.enable_streaming", Bool, reloadNo, "true", "Serve streams of changes."},
+		{status: Ignored, capability: "the agent cache always receives changes as they happen", rows: []keySpec{
+			{"cache", Object, reloadYes, "", "Agent cache settings."},
+			{"cache.entry_fetch_rate", Float, reloadYes, "", "Maximum number of refreshes per second for a cache entry."},
+			{"cache.entry_fetch_max_burst", Int, reloadYes, "2", "Maximum burst size for entry_fetch_rate."},
+			{"use_streaming_backend", Bool, reloadNo, "true", "Use streaming to keep cached results up to date."},
+			{"rpc", Object, reloadNo, "", "RPC settings."},
+			{"rpc.enable_streaming", Bool, reloadNo, "true", "Enable streaming on the server."},
 		}},
-		{status: Ignored, capability: "Raft on BoltDB, which ctl does not have", rows: []keySpec{
-			{"raft_logstore.boltdb", Object, reloadNo, "", "The log on BoltDB."},
-			{"raft_logstore.boltdb.no_freelist_sync", Bool, reloadNo, "false", "Do not write BoltDB's free list."},
-			{"raft_boltdb", Object, reloadNo, "", "The log on BoltDB, old name."},
-			{"raft_boltdb.no_freelist_sync", Bool, reloadNo, "false", "Do not write BoltDB's free list."},
+		{status: Ignored, capability: "ctl does not use BoltDB", rows: []keySpec{
+			{"raft_logstore.boltdb", Object, reloadNo, "", "BoltDB log store settings."},
+			{"raft_logstore.boltdb.no_freelist_sync", Bool, reloadNo, "false", "Do not sync the BoltDB freelist to disk."},
+			{"raft_boltdb", Object, reloadNo, "", "Deprecated alias for raft_logstore.boltdb."},
+			{"raft_boltdb.no_freelist_sync", Bool, reloadNo, "false", "Do not sync the BoltDB freelist to disk."},
 		}},
-		{status: Ignored, capability: "a setting that newer versions of Consul do not have either", rows: []keySpec{
+		{status: Ignored, capability: "this setting is obsolete", rows: []keySpec{
 			{"telemetry.disable_compat_1.9", Bool, reloadNo, "", "Omit the metric names used until Consul 1.9. Removed in Consul 1.13."},
 			{"telemetry.enable_deprecated_names", Bool, reloadNo, "", "Keep the metric names used until Consul 0.9. Removed in Consul 1.1."},
-			{"ports.rpc", Int, reloadNo, "", "Port for the commands of Consul 0.7. Removed in Consul 1.0."},
-			{"addresses.rpc", String, reloadNo, "", "Address for the commands of Consul 0.7. Removed in Consul 1.0."},
-			{"connect.proxy", FreeForm, reloadNo, "", "Proxies that the agent starts. Removed in Consul 1.6."},
-			{"connect.proxy_defaults", FreeForm, reloadNo, "", "Settings of proxies that the agent starts. Removed in Consul 1.6."},
+			{"ports.rpc", Int, reloadNo, "", "CLI RPC port used by Consul 0.7. Removed in Consul 1.0."},
+			{"addresses.rpc", String, reloadNo, "", "CLI RPC address used by Consul 0.7. Removed in Consul 1.0."},
+			{"connect.proxy", FreeForm, reloadNo, "", "Managed proxy settings. Removed in Consul 1.6."},
+			{"connect.proxy_defaults", FreeForm, reloadNo, "", "Defaults for managed proxies. Removed in Consul 1.6."},
 		}},
-		{status: Ignored, capability: "Circonus, which ctl does not have", rows: circonusKeySpecs()},
-		{status: Ignored, capability: "a constant of the agent, for tests only", rows: testOnlyKeySpecs()},
-		{status: Ignored, capability: "not needed, because the leader saves the snapshots itself", rows: snapshotProcessKeySpecs()},
-		{capability: "snapshots in other stores than directories and S3", rows: []keySpec{
-			{"snapshot_agent.azure_blob_storage", FreeForm, reloadYes, "", "Snapshots in Azure."},
-			{"snapshot_agent.google_storage", FreeForm, reloadYes, "", "Snapshots in Google's cloud."},
+		{status: Ignored, capability: "ctl does not support Circonus", rows: circonusKeySpecs()},
+		{status: Ignored, capability: "this test-only setting is not configurable in ctl", rows: testOnlyKeySpecs()},
+		{status: Ignored, capability: "the leader saves snapshots itself, without a separate snapshot agent", rows: snapshotProcessKeySpecs()},
+		{capability: "snapshot storage other than local directories and S3", rows: []keySpec{
+			{"snapshot_agent.azure_blob_storage", FreeForm, reloadYes, "", "Store snapshots in Azure Blob Storage."},
+			{"snapshot_agent.google_storage", FreeForm, reloadYes, "", "Store snapshots in Google Cloud Storage."},
 		}},
-		{capability: "snapshots that replace each other", rows: []keySpec{
-			{"snapshot_agent.aws_storage.s3_static_snapshot_name", String, reloadYes, "", "Name of the only snapshot in the bucket."},
+		{capability: "static snapshot names", rows: []keySpec{
+			{"snapshot_agent.aws_storage.s3_static_snapshot_name", String, reloadYes, "", "Save every snapshot under the same name."},
 		}},
 		{status: Enterprise, rows: enterpriseKeySpecs()},
-		{status: Forbidden, capability: "admin partitions are a Consul Enterprise feature: without them this agent would not be isolated", rows: []keySpec{
+		{status: Forbidden, capability: "admin partitions are a Consul Enterprise feature, and this agent would not be isolated without them", rows: []keySpec{
 			{"partition", String, reloadNo, "default", "Admin partition."},
 		}},
-		{status: Forbidden, capability: "this is a Consul Enterprise feature: set acl.tokens.initial_management to prevent a bootstrap", rows: []keySpec{
-			{"acl.msp_disable_bootstrap", Bool, reloadNo, "false", "Forbid the ACL bootstrap."},
+		{status: Forbidden, capability: "this is a Consul Enterprise feature (to prevent ACL bootstrapping, set " +
+			"acl.tokens.initial_management)", rows: []keySpec{
+			{"acl.msp_disable_bootstrap", Bool, reloadNo, "false", "Disable ACL bootstrapping."},
 		}},
-		{status: Forbidden, capability: "network segments are a Consul Enterprise feature: without them every node would see all others", rows: []keySpec{
-			{"segment", String, reloadNo, "", "Network segment of this client."},
-			{"segments", Objects, reloadNo, "", "Network segments of this server."},
+		{status: Forbidden, capability: "network segments are a Consul Enterprise feature, and nodes would not be isolated without them", rows: []keySpec{
+			{"segment", String, reloadNo, "", "Network segment this client agent belongs to."},
+			{"segments", Objects, reloadNo, "", "Network segments this server hosts."},
 			{"segments.*", FreeForm, reloadNo, "", ""},
 		}},
 	}
@@ -91,39 +92,39 @@ func unsupportedKeyGroups() []keyGroup {
 func autoConfigKeySpecs() []keySpec {
 	const static = "auto_config.authorization.static"
 	return []keySpec{
-		{"auto_config", Object, reloadNo, "", "Configuration of clients from the servers."},
+		{"auto_config", Object, reloadNo, "", "Automatic configuration of client agents by the servers."},
 		{"auto_config.enabled", Bool, reloadNo, "false", "Enable automatic configuration."},
-		{"auto_config.intro_token", String, reloadNo, "", "JWT that introduces this client."},
-		{"auto_config.intro_token_file", String, reloadNo, "", "File with that JWT."},
-		{"auto_config.server_addresses", Strings, reloadNo, "", "Addresses of servers."},
+		{"auto_config.intro_token", String, reloadNo, "", "JWT that this client agent authenticates with."},
+		{"auto_config.intro_token_file", String, reloadNo, "", "Path to a file that contains the intro token."},
+		{"auto_config.server_addresses", Strings, reloadNo, "", "Server addresses."},
 		{"auto_config.dns_sans", Strings, reloadNo, "", "Additional DNS names in the certificate."},
-		{"auto_config.ip_sans", Strings, reloadNo, "", "Additional addresses in the certificate."},
-		{"auto_config.authorization", Object, reloadNo, "", "Clients that receive a configuration from the servers."},
-		{"auto_config.authorization.enabled", Bool, reloadNo, "false", "Send configurations to clients."},
-		{static, Object, reloadNo, "", "Rules for the JWT."},
+		{"auto_config.ip_sans", Strings, reloadNo, "", "Additional IP addresses in the certificate."},
+		{"auto_config.authorization", Object, reloadNo, "", "How servers authorize auto_config requests."},
+		{"auto_config.authorization.enabled", Bool, reloadNo, "false", "Serve auto_config requests from client agents."},
+		{static, Object, reloadNo, "", "JWT validation settings."},
 		{static + ".claim_assertions", Strings, reloadNo, "", "Expressions the claims must satisfy."},
 		{static + ".allow_reuse", Bool, reloadNo, "false", "Allow a JWT to be used more than once."},
 		{static + ".jwt_supported_algs", Strings, reloadNo, "", "Allowed signature algorithms."},
 		{static + ".bound_audiences", Strings, reloadNo, "", "Allowed audiences."},
-		{static + ".claim_mappings", StringMap, reloadNo, "", "Claims copied to variables."},
-		{static + ".list_claim_mappings", StringMap, reloadNo, "", "List claims copied to variables."},
+		{static + ".claim_mappings", StringMap, reloadNo, "", "Mappings from claims to variables."},
+		{static + ".list_claim_mappings", StringMap, reloadNo, "", "Mappings from list claims to variables."},
 		{static + ".oidc_discovery_url", String, reloadNo, "", "URL of the OIDC provider."},
-		{static + ".oidc_discovery_ca_cert", String, reloadNo, "", "Authority of that provider, as PEM."},
-		{static + ".jwks_url", String, reloadNo, "", "URL of the key set."},
-		{static + ".jwks_ca_cert", String, reloadNo, "", "Authority of that URL, as PEM."},
-		{static + ".jwt_validation_pub_keys", Strings, reloadNo, "", "Public keys, as PEM."},
+		{static + ".oidc_discovery_ca_cert", String, reloadNo, "", "PEM-encoded CA certificate for the OIDC provider."},
+		{static + ".jwks_url", String, reloadNo, "", "JSON Web Key Set (JWKS) URL."},
+		{static + ".jwks_ca_cert", String, reloadNo, "", "PEM-encoded CA certificate for the JWKS URL."},
+		{static + ".jwt_validation_pub_keys", Strings, reloadNo, "", "PEM-encoded public keys for verifying JWTs."},
 		{static + ".bound_issuer", String, reloadNo, "", "Allowed issuer."},
-		{static + ".expiration_leeway", Duration, reloadNo, "0s", "Tolerance for the expiry."},
-		{static + ".not_before_leeway", Duration, reloadNo, "0s", "Tolerance for the start of validity."},
-		{static + ".clock_skew_leeway", Duration, reloadNo, "0s", "Tolerance for clock differences."},
+		{static + ".expiration_leeway", Duration, reloadNo, "0s", "Leeway for the expiration time."},
+		{static + ".not_before_leeway", Duration, reloadNo, "0s", "Leeway for the not-before time."},
+		{static + ".clock_skew_leeway", Duration, reloadNo, "0s", "Leeway for clock skew."},
 	}
 }
 
 func gatewayFederationKeySpecs() []keySpec {
 	return []keySpec{
-		{"connect.enable_mesh_gateway_wan_federation", Bool, reloadNo, "false", "Join datacenters through mesh gateways."},
-		{"primary_gateways", Strings, reloadNo, "", "Mesh gateways of the primary datacenter."},
-		{"primary_gateways_interval", Duration, reloadNo, "30s", "Interval between attempts to reach them."},
+		{"connect.enable_mesh_gateway_wan_federation", Bool, reloadNo, "false", "Federate datacenters through mesh gateways."},
+		{"primary_gateways", Strings, reloadNo, "", "Addresses of mesh gateways in the primary datacenter."},
+		{"primary_gateways_interval", Duration, reloadNo, "30s", "Interval between attempts to reach the primary gateways."},
 	}
 }
 
@@ -131,23 +132,23 @@ func gatewayFederationKeySpecs() []keySpec {
 func snapshotProcessKeySpecs() []keySpec {
 	const p = "snapshot_agent."
 	return []keySpec{
-		{p + "http_addr", String, reloadYes, "", "Agent that saves the snapshots."},
-		{p + "token", String, reloadYes, "", "Secret for the requests to it."},
-		{p + "datacenter", String, reloadYes, "", "Datacenter to save."},
-		{p + "ca_file", String, reloadYes, "", "File with the authorities to trust."},
-		{p + "ca_path", String, reloadYes, "", "Directory with the authorities to trust."},
-		{p + "cert_file", String, reloadYes, "", "File of the client certificate."},
-		{p + "key_file", String, reloadYes, "", "File of its private key."},
-		{p + "tls_server_name", String, reloadYes, "", "Name in the agent's certificate."},
-		{p + "license_path", String, reloadYes, "", "Licence file."},
-		{p + "log", FreeForm, reloadYes, "", "Log of the process."},
-		{p + "login", FreeForm, reloadYes, "", "Authentication of the process."},
-		{p + "snapshot.stale", Bool, reloadYes, "false", "Save the state of any server."},
-		{p + "snapshot.service", String, reloadYes, "consul-snapshot", "Service that the process registers."},
-		{p + "snapshot.deregister_after", Duration, reloadYes, "72h", "Time after which that service is removed if it fails."},
-		{p + "snapshot.lock_key", String, reloadYes, "consul-snapshot/lock", "Key that selects one of several processes."},
-		{p + "snapshot.max_failures", Int, reloadYes, "3", "Failures after which another process takes over."},
-		{p + "snapshot.local_scratch_path", String, reloadYes, "", "Directory for unfinished snapshots."},
+		{p + "http_addr", String, reloadYes, "", "Address of the agent to take snapshots through."},
+		{p + "token", String, reloadYes, "", "ACL token for snapshot requests."},
+		{p + "datacenter", String, reloadYes, "", "Datacenter to take snapshots of."},
+		{p + "ca_file", String, reloadYes, "", "Path to a CA certificate file."},
+		{p + "ca_path", String, reloadYes, "", "Path to a directory of CA certificates."},
+		{p + "cert_file", String, reloadYes, "", "Path to the client certificate."},
+		{p + "key_file", String, reloadYes, "", "Path to the client private key."},
+		{p + "tls_server_name", String, reloadYes, "", "Server name to expect in the agent's certificate."},
+		{p + "license_path", String, reloadYes, "", "Path to the license file."},
+		{p + "log", FreeForm, reloadYes, "", "Snapshot agent log settings."},
+		{p + "login", FreeForm, reloadYes, "", "Snapshot agent login settings."},
+		{p + "snapshot.stale", Bool, reloadYes, "false", "Allow snapshots from any server, not just the leader."},
+		{p + "snapshot.service", String, reloadYes, "consul-snapshot", "Service name that the snapshot agent registers under."},
+		{p + "snapshot.deregister_after", Duration, reloadYes, "72h", "Deregister the snapshot agent after it has been unhealthy for this long."},
+		{p + "snapshot.lock_key", String, reloadYes, "consul-snapshot/lock", "KV key for leader election among snapshot agents."},
+		{p + "snapshot.max_failures", Int, reloadYes, "3", "Number of failures before another snapshot agent takes over."},
+		{p + "snapshot.local_scratch_path", String, reloadYes, "", "Directory for in-progress snapshots."},
 	}
 }
 
@@ -155,18 +156,18 @@ func circonusKeySpecs() []keySpec {
 	var rows []keySpec
 	for _, k := range []struct{ name, comment string }{
 		{"api_token", "API token."},
-		{"api_app", "Application name of the token."},
-		{"api_url", "URL of the API."},
+		{"api_app", "Application name for the API token."},
+		{"api_url", "API URL."},
 		{"broker_id", "Broker to use."},
 		{"broker_select_tag", "Tag that selects a broker."},
 		{"check_display_name", "Display name of the check."},
-		{"check_force_metric_activation", "Activate metrics that were disabled."},
+		{"check_force_metric_activation", "Reactivate disabled metrics."},
 		{"check_id", "Check to use."},
-		{"check_instance_id", "Name of this source of metrics."},
-		{"check_search_tag", "Tag that finds the check."},
-		{"check_tags", "Tags of a new check."},
+		{"check_instance_id", "Instance ID that identifies the metrics source."},
+		{"check_search_tag", "Tag used to search for the check."},
+		{"check_tags", "Tags to add to a new check."},
 		{"submission_interval", "Interval between submissions."},
-		{"submission_url", "URL that receives the metrics."},
+		{"submission_url", "URL to submit metrics to."},
 	} {
 		rows = append(rows, keySpec{"telemetry.circonus_" + k.name, String, reloadNo, "", k.comment})
 	}
@@ -175,30 +176,30 @@ func circonusKeySpecs() []keySpec {
 
 func testOnlyKeySpecs() []keySpec {
 	return []keySpec{
-		{"ae_interval", Duration, reloadNo, "1m", "Interval between full comparisons with the catalog."},
-		{"check_reap_interval", Duration, reloadNo, "30s", "Interval of the check for services to deregister."},
-		{"check_deregister_interval_min", Duration, reloadNo, "1m", "Minimum time to deregistration."},
+		{"ae_interval", Duration, reloadNo, "1m", "Interval between anti-entropy syncs."},
+		{"check_reap_interval", Duration, reloadNo, "30s", "How often to look for critical services to deregister."},
+		{"check_deregister_interval_min", Duration, reloadNo, "1m", "Minimum time before a critical service is deregistered."},
 		{"segment_limit", Int, reloadNo, "64", "Maximum number of network segments."},
-		{"segment_name_limit", Int, reloadNo, "64", "Maximum length of a segment's name."},
-		{"consul", FreeForm, reloadNo, "", "Timing of coordinates and Raft."},
+		{"segment_name_limit", Int, reloadNo, "64", "Maximum length of a segment name."},
+		{"consul", FreeForm, reloadNo, "", "Network coordinate and Raft timing."},
 	}
 }
 
 func enterpriseKeySpecs() []keySpec {
 	return []keySpec{
-		{"read_replica", Bool, reloadNo, "false", "Server that is not a voter."},
-		{"non_voting_server", Bool, reloadNo, "false", "Old name of read_replica."},
-		{"license_path", String, reloadNo, "", "Licence file."},
-		{"cloud", FreeForm, reloadNo, "", "HashiCorp cloud."},
-		{"reporting", FreeForm, reloadNo, "", "Usage reports."},
-		{"experiments", Strings, reloadNo, "", "Experiments."},
+		{"read_replica", Bool, reloadNo, "false", "Run the server as a non-voting read replica."},
+		{"non_voting_server", Bool, reloadNo, "false", "Deprecated alias for read_replica."},
+		{"license_path", String, reloadNo, "", "Path to the license file."},
+		{"cloud", FreeForm, reloadNo, "", "HashiCorp Cloud Platform settings."},
+		{"reporting", FreeForm, reloadNo, "", "Usage reporting."},
+		{"experiments", Strings, reloadNo, "", "Experimental features."},
 		{"locality", FreeForm, reloadNo, "", "Region and zone of this agent."},
-		{"dns_config.prefer_namespace", Bool, reloadNo, "false", "Meaning of ambiguous names."},
-		{"acl.tokens.managed_service_provider", Objects, reloadNo, "", "Tokens of a service provider."},
+		{"dns_config.prefer_namespace", Bool, reloadNo, "false", "Interpret ambiguous DNS labels as namespaces."},
+		{"acl.tokens.managed_service_provider", Objects, reloadNo, "", "Tokens for a managed service provider."},
 		{"acl.tokens.managed_service_provider.*", FreeForm, reloadNo, "", ""},
-		{"autopilot.redundancy_zone_tag", String, reloadNo, "", "Tag of the redundancy zone."},
-		{"autopilot.upgrade_version_tag", String, reloadNo, "", "Tag of the version."},
-		{"autopilot.disable_upgrade_migration", Bool, reloadNo, "false", "Do not replace old servers as voters during an upgrade."},
+		{"autopilot.redundancy_zone_tag", String, reloadNo, "", "Tag that identifies a server's redundancy zone."},
+		{"autopilot.upgrade_version_tag", String, reloadNo, "", "Tag that identifies a server's version during upgrades."},
+		{"autopilot.disable_upgrade_migration", Bool, reloadNo, "false", "Disable automated voter migration during upgrades."},
 	}
 }
 
@@ -244,5 +245,6 @@ func deprecatedAliases() []alias {
 		{old: "verify_incoming_rpc", key: "tls.internal_rpc.verify_incoming", kind: Bool},
 		{old: "verify_outgoing", key: "tls.defaults.verify_outgoing", kind: Bool},
 		{old: "verify_server_hostname", key: "tls.internal_rpc.verify_server_hostname", kind: Bool},
+		{old: "remote_acts", key: "remote_operations", kind: Bool},
 	}
 }
