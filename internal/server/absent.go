@@ -85,7 +85,7 @@ func (r *reconciler) failAbsentNodes(ctx context.Context, members []gossip.Membe
 			}); err != nil {
 				return 0, err
 			}
-			r.log.Info("marked a node as failed: it is not a member and does not respond",
+			r.log.Info("marked node as failed: it is not a gossip member and is not responding",
 				logging.KeyNode, node.Node, logging.KeyAddress, node.Address)
 			for member, f := range r.failures {
 				if strings.EqualFold(member, name) { // it was waiting for the name

@@ -106,12 +106,12 @@ func (p guardedRaft) AddVoter(id raft.ServerID, address raft.ServerAddress, _ ui
 	for _, s := range config.Configuration().Servers {
 		if s.ID == id {
 			if s.Suffrage != raft.Voter && !p.isResponsive(id) && !failpoint.On(failpoint.BlindChange) { // for a voter, only the address changes
-				return rejectedFuture{fmt.Errorf("server %s does not answer and does not become a voter yet", id)}
+				return rejectedFuture{fmt.Errorf("cannot promote server %s to voter yet: it is not responding", id)}
 			}
 			return p.Raft.AddVoter(id, address, config.Index(), timeout)
 		}
 	}
-	return rejectedFuture{fmt.Errorf("server %s was removed in the meantime and does not become a voter", id)}
+	return rejectedFuture{fmt.Errorf("cannot promote server %s to voter: it has been removed", id)}
 }
 
 // RemoveServer implements raftautopilot.Raft. It rejects the removal of a voter if too few of the remaining voters
@@ -122,7 +122,7 @@ func (p guardedRaft) AddVoter(id raft.ServerID, address raft.ServerAddress, _ ui
 // operator's removals do not.
 func (p guardedRaft) RemoveServer(id raft.ServerID, _ uint64, timeout time.Duration) raft.IndexFuture {
 	if p.isActiveMember(id) && !failpoint.On(failpoint.BlindChange) {
-		return rejectedFuture{fmt.Errorf("server %s is not removed: it responds and has not left", id)}
+		return rejectedFuture{fmt.Errorf("cannot remove server %s: it is still responding and has not left", id)}
 	}
 	config := p.GetConfiguration()
 	if err := config.Error(); err != nil {
@@ -139,7 +139,7 @@ func (p guardedRaft) RemoveServer(id raft.ServerID, _ uint64, timeout time.Durat
 		}
 	}
 	if responsive := p.countResponsive(remain); isVoter && responsive < len(remain)/2+1 && !failpoint.On(failpoint.BlindChange) {
-		return rejectedFuture{fmt.Errorf("server %s stays a voter for now: without it, %d of %d voters answer", id, responsive, len(remain))}
+		return rejectedFuture{fmt.Errorf("cannot remove voter %s yet: only %d of the %d remaining voters are responding", id, responsive, len(remain))}
 	}
 	return p.Raft.RemoveServer(id, config.Index(), timeout)
 }
@@ -186,7 +186,7 @@ func (s *autopilotDelegate) currentConfig() autopilot.Config {
 	tx, _ := s.db.Read()
 	c, _, err := autopilot.Get(nil, tx)
 	if err != nil {
-		s.log.Error("could not read the autopilot settings; using the defaults", "error", err)
+		s.log.Error("failed to read the autopilot configuration, using defaults", "error", err)
 		return autopilot.DefaultConfig()
 	}
 	return c
@@ -222,7 +222,7 @@ func (s *autopilotDelegate) FetchServerStats(ctx context.Context, servers map[ra
 		wg.Go(func() {
 			p, err := s.fetchProgress(ctx, server)
 			if err != nil {
-				s.log.Debug("a server does not report its log index", "server", server.Name, "error", err)
+				s.log.Debug("failed to get the server's log index", "server", server.Name, "error", err)
 				return
 			}
 			mu.Lock()
@@ -279,7 +279,7 @@ func toAutopilotStatus(s gossip.Status) raftautopilot.NodeStatus {
 func (s *autopilotDelegate) RemoveFailedServer(server *raftautopilot.Server) {
 	s.removals.Go(func() {
 		if err := s.pilot().RemoveServer(server.ID); err != nil {
-			s.log.Warn("could not remove a failed server from the Raft configuration", logging.KeyServer, server.Name, logging.KeyError, err)
+			s.log.Warn("failed to remove dead server from the Raft configuration", logging.KeyServer, server.Name, logging.KeyError, err)
 		}
 	})
 }
@@ -303,7 +303,7 @@ func (s *autopilotDelegate) addOrUpdateRaftPeer(ctx context.Context, server goss
 	}
 	for _, old := range peers {
 		if old.Address == server.Addr && old.ID != server.RaftID {
-			s.log.Info("a server was replaced: adding the new one and removing the old peer from the Raft configuration",
+			s.log.Info("server was replaced, swapping the old peer for the new one in the Raft configuration",
 				logging.KeyServer, server.Name, logging.KeyAddress, server.Addr, "id", server.RaftID, "old_id", old.ID)
 		}
 	}
@@ -323,10 +323,10 @@ func (s *autopilotDelegate) verifyNewPeer(ctx context.Context, server gossip.Ser
 	p, err := s.fetchProgress(ctx, server)
 	if err != nil {
 		// Not wrapped: the kind of err would mean that the whole cluster accepts no writes.
-		return failure.New(failure.Conflict, "it does not confirm its ID on its RPC port: "+err.Error())
+		return failure.New(failure.Conflict, "cannot verify the server's ID on its RPC port: "+err.Error())
 	}
 	if p.Format < info.Format {
-		return failure.New(failure.Conflict, "it runs an older version, which does not support the log of this cluster: upgrade it")
+		return failure.New(failure.Conflict, "the server runs an older version that does not support this cluster's log format; upgrade it")
 	}
 	return nil
 }
@@ -349,7 +349,7 @@ func (s *autopilotDelegate) removeReplacedPeer(_ context.Context, nodeID, addres
 		if known[p.ID] || p.ID != nodeID && p.Address != address {
 			continue
 		}
-		s.log.Info("a server was replaced: removing its old peer from the Raft configuration", logging.KeyAddress, p.Address, "id", p.ID)
+		s.log.Info("server was replaced, removing the old peer from the Raft configuration", logging.KeyAddress, p.Address, "id", p.ID)
 		if err := wrapLeadershipError(s.pilot().RemoveServer(raft.ServerID(p.ID))); err != nil {
 			return err
 		}

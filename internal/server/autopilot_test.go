@@ -263,7 +263,7 @@ func TestRemovalThatWouldLoseQuorumIsRejected(t *testing.T) {
 		t.Fatal(err)
 	}
 	p := guardedRaft{r, func(id raft.ServerID) bool { return id != "dead" }, alwaysFalse}
-	if err := p.RemoveServer("a", 0, time.Minute).Error(); err == nil || !strings.Contains(err.Error(), "0 of 1 voters answer") {
+	if err := p.RemoveServer("a", 0, time.Minute).Error(); err == nil || !strings.Contains(err.Error(), "0 of the 1 remaining voters are responding") {
 		t.Errorf("the only living voter was removed: %v", err)
 	}
 	if now := r.GetConfiguration(); now.Error() != nil || len(now.Configuration().Servers) != 2 {

@@ -109,7 +109,7 @@ func (b *bootstrapper) run(ctx context.Context) error {
 // they cannot yet.
 func (b *bootstrapper) selectFoundingServers(servers []gossip.Server) (founders []gossip.Server, waitReason string) {
 	if id := b.identity.Get(); id.Cluster != "" && !id.Founding {
-		return nil, fmt.Sprintf("this server joined cluster %s, whose leader sends it the log", identity.ShortClusterID(id.Cluster))
+		return nil, fmt.Sprintf("this server joined cluster %s and is waiting for the leader to replicate the log", identity.ShortClusterID(id.Cluster))
 	}
 	for _, s := range servers {
 		expect := s.Expect
@@ -119,15 +119,15 @@ func (b *bootstrapper) selectFoundingServers(servers []gossip.Server) (founders 
 		switch {
 		case s.Datacenter != b.dc || s.Status != gossip.StatusAlive:
 		case s.ClusterID != "" && s.RaftID != b.id:
-			return nil, fmt.Sprintf("server %s belongs to cluster %s, whose leader adds this one", s.Name, identity.ShortClusterID(s.ClusterID))
+			return nil, fmt.Sprintf("server %s belongs to cluster %s, whose leader will add this server", s.Name, identity.ShortClusterID(s.ClusterID))
 		case s.NonVoter || expect == 0:
 			// It does not participate in bootstrapping: the leader adds it later.
 		case expect == b.expect:
 			founders = append(founders, s)
 		case expect == 1:
-			return nil, fmt.Sprintf("server %s has bootstrap_expect 1 and creates the cluster", s.Name)
+			return nil, fmt.Sprintf("server %s has bootstrap_expect 1 and will bootstrap the cluster", s.Name)
 		case b.expect > 1:
-			return nil, fmt.Sprintf("server %s has bootstrap_expect %d, this server %d: set the same number everywhere", s.Name, expect, b.expect)
+			return nil, fmt.Sprintf("server %s has bootstrap_expect %d, but this server has %d; set the same value on all servers", s.Name, expect, b.expect)
 		}
 	}
 	slices.SortFunc(founders, func(x, y gossip.Server) int { return cmp.Compare(x.RaftID, y.RaftID) })
@@ -149,7 +149,7 @@ func (b *bootstrapper) probeForExistingCluster(ctx context.Context, unreachable 
 		if len(unreachable) > maxLoggedAddresses {
 			names = fmt.Sprintf("one of %d addresses", len(unreachable))
 		}
-		return fmt.Sprintf("%s may belong to a cluster and does not answer yet; a new one is created %v after the start", names, unreachableTimeout)
+		return fmt.Sprintf("%s did not respond and may belong to an existing cluster; a new cluster will be bootstrapped %v after startup", names, unreachableTimeout)
 	}
 	ctx, cancel := context.WithTimeout(ctx, rpcTimeout)
 	defer cancel()
@@ -163,11 +163,11 @@ func (b *bootstrapper) probeForExistingCluster(ctx context.Context, unreachable 
 			resp, err := b.sendRequest(ctx, s.Addr, &bootstrapRequest{Proposer: b.id})
 			switch {
 			case err != nil && !ignoreUnreachable:
-				reasons[i] = fmt.Sprintf("server %s may belong to a cluster and does not answer: %v", s.Name, err)
+				reasons[i] = fmt.Sprintf("server %s is not responding and may belong to an existing cluster: %v", s.Name, err)
 			case err == nil && resp.Starting && !ignoreUnreachable:
-				reasons[i] = fmt.Sprintf("server %s may belong to a cluster and is still starting", s.Name)
+				reasons[i] = fmt.Sprintf("server %s is still starting and may belong to an existing cluster", s.Name)
 			case err == nil && resp.HasState:
-				reasons[i] = fmt.Sprintf("server %s already belongs to a cluster, whose leader will add this one", s.Name)
+				reasons[i] = fmt.Sprintf("server %s already belongs to a cluster, whose leader will add this server", s.Name)
 			case err == nil && !resp.Starting && s.RaftID == "":
 				reasons[i] = fmt.Sprintf("server %s has not confirmed its ID yet", s.Name)
 			}
@@ -190,7 +190,7 @@ func isClosed(c <-chan struct{}) bool {
 // returns what prevented it.
 func (b *bootstrapper) proposeCluster(ctx context.Context, clusterID string, candidates []gossip.Server) (waitReason string, err error) {
 	if candidates[0].RaftID != b.id {
-		return fmt.Sprintf("server %s has the lowest id and proposes", candidates[0].Name), nil
+		return fmt.Sprintf("server %s has the lowest ID and will bootstrap the cluster", candidates[0].Name), nil
 	}
 	req := &bootstrapRequest{Proposer: b.id, Cluster: clusterID}
 	var voters []consensus.Server
@@ -215,9 +215,9 @@ func (b *bootstrapper) proposeCluster(ctx context.Context, clusterID string, can
 			resp, err := b.sendRequest(ctx, s.Addr, req)
 			switch {
 			case err != nil:
-				rejections[i] = fmt.Sprintf("server %s does not answer: %v", s.Name, err)
+				rejections[i] = fmt.Sprintf("server %s is not responding: %v", s.Name, err)
 			case resp.HasState:
-				rejections[i] = fmt.Sprintf("server %s already belongs to a cluster, whose leader will add this one", s.Name)
+				rejections[i] = fmt.Sprintf("server %s already belongs to a cluster, whose leader will add this server", s.Name)
 			case !resp.Promised:
 				rejections[i] = fmt.Sprintf("server %s: %s", s.Name, resp.Reason)
 			default:
@@ -230,7 +230,7 @@ func (b *bootstrapper) proposeCluster(ctx context.Context, clusterID string, can
 		return rejection, nil
 	}
 	if time.Since(start) >= promiseTTL/2 {
-		return "the promises of the other servers are too old", nil // this process was suspended
+		return "the other servers' agreement to bootstrap has expired", nil // this process was suspended
 	}
 	if slices.Min(formats) == 0 {
 		clusterID = "" // an older server does not support cluster IDs
@@ -239,7 +239,7 @@ func (b *bootstrapper) proposeCluster(ctx context.Context, clusterID string, can
 		return "", fmt.Errorf("bootstrap the cluster: %w", err)
 	}
 	b.log.Info("bootstrapped the cluster", "cluster", clusterID, "servers", strings.Join(req.Servers, ","))
-	return "this server to lead", nil
+	return "waiting for this server to become leader", nil
 }
 
 // createCluster writes the first Raft configuration. It first records in the identity that this server is creating a
@@ -258,7 +258,7 @@ func (b *bootstrapper) createCluster(clusterID string, voters []consensus.Server
 // belongs to a cluster.
 func (b *bootstrapper) handleProposal(req *bootstrapRequest) *bootstrapResponse {
 	if !b.raftRunning() {
-		return &bootstrapResponse{Reason: "it is still starting", Starting: true}
+		return &bootstrapResponse{Reason: "still starting", Starting: true}
 	}
 	if b.hasState() {
 		return &bootstrapResponse{HasState: true, Keep: b.checkClusterEmpty() != nil, Format: b.format}
@@ -267,7 +267,7 @@ func (b *bootstrapper) handleProposal(req *bootstrapRequest) *bootstrapResponse 
 		return &bootstrapResponse{Format: b.format}
 	}
 	if !slices.Contains(req.Servers, b.id) {
-		return &bootstrapResponse{Reason: "the proposal does not contain this server"}
+		return &bootstrapResponse{Reason: "not included in the bootstrap proposal"}
 	}
 	// Older versions send no cluster ID.
 	if err := b.identity.ReserveForCluster(cmp.Or(req.Cluster, "of server "+req.Proposer), promiseTTL); err != nil {

@@ -196,7 +196,7 @@ func TestBootstrapNeverCreatesTwoClusters(t *testing.T) {
 // return any number of hosts.
 func TestUnreachableAddressesAreNamedOrCounted(t *testing.T) {
 	b := &bootstrapper{}
-	for n, want := range map[int]string{2: "10.0.0.1, 10.0.0.1 may belong", 1000: "one of 1000 addresses may belong"} {
+	for n, want := range map[int]string{2: "10.0.0.1, 10.0.0.1 did not respond and may belong", 1000: "one of 1000 addresses did not respond and may belong"} {
 		if got := b.probeForExistingCluster(t.Context(), slices.Repeat([]string{"10.0.0.1"}, n), nil, false); !strings.HasPrefix(got, want) {
 			t.Errorf("%d unreachable addresses: got %.200s, want %s", n, got, want)
 		}

@@ -28,23 +28,23 @@ func (s *Server) propagateClusterInfo(ctx context.Context, ready func()) error {
 			return err
 		}
 		if err := s.persistClusterMembership(info.ID); failure.Is(err, failure.Conflict) {
-			return fmt.Errorf("the log belongs to another cluster than this server: %w", err)
+			return fmt.Errorf("the Raft log and this server belong to different clusters: %w", err)
 		} else if err != nil {
-			s.log.Warn("could not write the identity of this server; will retry", "error", err)
+			s.log.Warn("failed to write the server identity file, will retry", "error", err)
 		}
 		id, changed := s.cfg.Identity.Value().Watch()
 		if err := s.cfg.LAN.SetClusterID(id.Cluster); err != nil {
-			s.log.Debug("could not publish the cluster's id yet; will retry", "error", err)
+			s.log.Debug("failed to publish the cluster ID, will retry", "error", err)
 		}
 		if err := s.cfg.LAN.SetVoters(info.Voters); err != nil {
-			s.log.Debug("could not publish the number of voters yet; will retry", "error", err)
+			s.log.Debug("failed to publish the voter count, will retry", "error", err)
 		}
 		if err := s.cfg.LAN.SetRestoredIndex(store.RestoreIndex(tx)); err != nil {
-			s.log.Debug("could not publish the last restore yet; will retry", "error", err)
+			s.log.Debug("failed to publish the last restore index, will retry", "error", err)
 		}
 		if s.cfg.WAN != nil {
 			if err := s.cfg.WAN.SetClusterID(id.Cluster); err != nil {
-				s.log.Debug("could not publish the cluster's id to other datacenters yet; will retry", "error", err)
+				s.log.Debug("failed to publish the cluster ID to other datacenters, will retry", "error", err)
 			}
 		}
 		ws.Add(changed)
@@ -112,7 +112,7 @@ func (s *Server) resetWhenSuperseded(ctx context.Context, ready func()) error {
 	case <-ctx.Done():
 		return nil
 	}
-	s.log.Warn("the cluster was recovered from raft/peers.json without this server: it copies all data again as a new server")
+	s.log.Warn("cluster was recovered from raft/peers.json without this server, rejoining as a new server and replicating all data")
 	if err := s.node.Abandon(ctx, "superseded", func() error { return nil }); ctx.Err() == nil {
 		return err
 	}

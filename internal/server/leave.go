@@ -38,7 +38,7 @@ func (d *leaver) transferLeadership() {
 	ctx, cancel := context.WithTimeout(context.Background(), transferTimeout)
 	defer cancel()
 	if err := d.node.TransferLeadership(ctx, ""); err != nil {
-		d.log.Info("leadership was not transferred; the other servers will elect a leader", "error", err)
+		d.log.Info("failed to transfer leadership; the remaining servers will elect a leader", "error", err)
 	}
 }
 
@@ -61,8 +61,8 @@ func (d *leaver) awaitAnotherVoter(ctx context.Context) error {
 			return err
 		}
 		if !backoff.Sleep(ctx, 200*time.Millisecond) {
-			return failure.Newf(failure.Conflict, "this server does not leave: it is the only voter, and after %v no other server has become one; "+
-				"`ctl operator raft list-peers` shows when one has", successorTimeout)
+			return failure.Newf(failure.Conflict, "cannot leave: this server is the only voter, and no other server was "+
+				"promoted within %v; try again when `ctl operator raft list-peers` shows another voter", successorTimeout)
 		}
 	}
 }

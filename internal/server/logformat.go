@@ -45,7 +45,7 @@ func (s *Server) firstCommandOfTerm() []byte {
 	}
 	entry, err := codec.EncodeEntry(clusterinfo.TypeChange, &clusterinfo.Change{ID: id.Cluster, Format: 1})
 	if err != nil {
-		s.log.Error("could not encode the cluster's id", "error", err)
+		s.log.Error("failed to encode the cluster ID", "error", err)
 		return []byte{fsm.TypeNoop}
 	}
 	return entry
@@ -86,7 +86,7 @@ func (f *logFormatManager) checkCommandSupported(ctx context.Context, typ uint8)
 }
 
 func upgradeRequiredError(outdatedServers string) error {
-	return failure.Newf(failure.Unsupported, "not all servers of the cluster support this yet: upgrade %s", outdatedServers)
+	return failure.Newf(failure.Unsupported, "not all servers support this feature yet; upgrade %s", outdatedServers)
 }
 
 // runFormatUpgrades is the leader task that raises the cluster's log format to the newest one that all servers in the
@@ -112,12 +112,13 @@ func (f *logFormatManager) runFormatUpgrades(ctx context.Context) error {
 			if logged != "" {
 				level = slog.LevelInfo
 			}
-			f.log.Log(ctx, level, "every server supports a newer log format", "cluster", id, "format", common)
+			f.log.Log(ctx, level, "upgraded the log format now that all servers support it", "cluster", id, "format", common)
 			continue
 		}
 		f.outdated.Set(outdated)
 		if names := strings.Join(outdated, ", "); names != logged {
-			f.log.Info("some servers run an older version or do not answer; requests that they may not support are refused until they are upgraded or removed", "servers", names)
+			f.log.Info("some servers run an older version or are not responding; requests that they may not support will be "+
+				"rejected until they are upgraded or removed", "servers", names)
 			logged = names
 		}
 		_, changed := f.servers()

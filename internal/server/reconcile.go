@@ -128,7 +128,7 @@ func (r *reconciler) run(ctx context.Context) error {
 		case err != nil:
 			wait = retry.Next()
 			if err.Error() != reason {
-				r.log.Warn("could not reconcile the members with the catalog; will retry", logging.KeyError, err)
+				r.log.Warn("failed to reconcile members with the catalog, will retry", logging.KeyError, err)
 			}
 			reason = err.Error()
 		default:
@@ -204,7 +204,7 @@ func (r *reconciler) reconcileMembers(ctx context.Context, members []gossip.Memb
 	maps.DeleteFunc(r.leavingSince, func(name string, _ time.Time) bool { return !known[strings.ToLower(name)] })
 	nextProbe, err := r.failAbsentNodes(ctx, members)
 	if err != nil {
-		return 0, fmt.Errorf("fail the nodes that are not members: %w", err)
+		return 0, fmt.Errorf("mark non-member nodes as failed: %w", err)
 	}
 	nextPassIn = min(nextPassIn, nextProbe)
 	absent, err := r.reapUnknownNodes(ctx, known)
@@ -233,7 +233,7 @@ func (r *reconciler) reconcileMemberIfDue(ctx context.Context, m gossip.Member) 
 	switch {
 	case err == nil:
 		if r.failures[m.Name] != nil {
-			r.log.Info("reconciled a member with the catalog", logging.KeyNode, m.Name, logging.KeyAddress, m.Addr)
+			r.log.Info("reconciled member with the catalog", logging.KeyNode, m.Name, logging.KeyAddress, m.Addr)
 		}
 		delete(r.failures, m.Name)
 		return nil
@@ -246,7 +246,7 @@ func (r *reconciler) reconcileMemberIfDue(ctx context.Context, m gossip.Member) 
 	}
 	prev.nextRetry = now.Add(prev.delay)
 	if old := r.failures[m.Name]; old == nil || old.reason != err.Error() {
-		r.log.Warn("could not reconcile a member with the catalog; will retry without delaying others",
+		r.log.Warn("failed to reconcile member with the catalog, will retry",
 			logging.KeyNode, m.Name, logging.KeyAddress, m.Addr, logging.KeyError, err)
 	}
 	prev.reason = err.Error()
@@ -306,7 +306,7 @@ func (r *reconciler) reconcileMember(ctx context.Context, m gossip.Member, first
 			if _, running := r.removals.LoadOrStore(m.Name, true); running {
 				return nil
 			}
-			r.log.Info("removing a failed member: another one has its address", logging.KeyNode, m.Name, logging.KeyAddress, m.Addr)
+			r.log.Info("removing failed member whose address is now used by another member", logging.KeyNode, m.Name, logging.KeyAddress, m.Addr)
 			r.forceLeaves.Go(func() {
 				defer r.removals.Delete(m.Name)
 				r.forceLeave(m.Name)
@@ -343,7 +343,7 @@ func (r *reconciler) deregisterLeftNode(ctx context.Context, tx *store.Txn, node
 		return err
 	}
 	if health == nil && (firstFailedAt.IsZero() || time.Since(firstFailedAt) < rejoinGracePeriod) {
-		return failure.New(failure.Conflict, "it has left, but its agent has registered the node again: waiting for it to rejoin")
+		return failure.New(failure.Conflict, "the member left, but its agent registered the node again; waiting for it to rejoin")
 	}
 	return r.deregisterNode(ctx, node.Node)
 }
@@ -369,8 +369,8 @@ func (r *reconciler) checkGossipMayChangeNodes(tx *store.Txn, m *gossip.Member, 
 		}
 		// Gossip may report that the server itself has failed or left, but nothing else.
 		if itself := isServer && hasNameAndAddress(n, m) && !hasOtherNodeID(n, m); r.isRaftPeer(n) && !itself {
-			return failure.Newf(failure.Conflict, "its name or node ID belongs to the server %s at %s, which is in the Raft "+
-				"configuration: if that server no longer exists and autopilot does not remove it, run `ctl operator raft remove-peer`",
+			return failure.Newf(failure.Conflict, "the node name or ID belongs to server %s at %s, which is in the Raft "+
+				"configuration; if that server no longer exists and autopilot does not remove it, run `ctl operator raft remove-peer`",
 				n.Node, n.Address)
 		}
 		if err := checkNotExternal(tx, m, n); err != nil {
@@ -401,8 +401,8 @@ func checkNotExternal(tx *store.Txn, m *gossip.Member, n *catalog.Node) error {
 	if _, fromAgent := n.Meta[segmentKey]; health != nil && (fromAgent || hasNameAndAddress(n, m)) {
 		return nil
 	}
-	return failure.Newf(failure.Conflict, "its name or node ID belongs to the external node %s at %s, which gossip cannot change: "+
-		"deregister that node, or set another node_name or node_id on the agent", n.Node, n.Address)
+	return failure.Newf(failure.Conflict, "the node name or ID belongs to external node %s at %s, which gossip cannot modify; "+
+		"deregister that node, or change node_name or node_id on the agent", n.Node, n.Address)
 }
 
 func hasNameAndAddress(n *catalog.Node, m *gossip.Member) bool {
@@ -428,8 +428,8 @@ func (r *reconciler) hasNameConflict(node *catalog.Node, firstFailedAt time.Time
 }
 
 func nameConflictError(node *catalog.Node, m *gossip.Member) error {
-	return failure.Newf(failure.Conflict, "the name belongs to the healthy node at %s (node id %s); gossip shows it at %s (node id %s): "+
-		"if two machines have this name, set another node_name on one of them and restart it", node.Address, node.ID, m.Addr, m.Tags["id"])
+	return failure.Newf(failure.Conflict, "the node name belongs to a healthy node at %s (node ID %s), but gossip reports it "+
+		"at %s (node ID %s); if two hosts share this name, change node_name on one of them and restart it", node.Address, node.ID, m.Addr, m.Tags["id"])
 }
 
 // retireReplacedNode prepares the catalog for an alive member whose name belongs to an older node: one with another
@@ -458,14 +458,14 @@ func (r *reconciler) retireReplacedNode(ctx context.Context, m gossip.Member, ol
 	}
 	if oldNode.Address == m.Addr {
 		// It is the same host, so its services stay in the catalog.
-		r.log.Info("a member was replaced: updating the id of its node", logging.KeyNode, m.Name, logging.KeyAddress, m.Addr,
+		r.log.Info("member was replaced, updating its node ID", logging.KeyNode, m.Name, logging.KeyAddress, m.Addr,
 			logging.KeyNodeID, m.Tags["id"], "old_node_id", oldNode.ID)
 		anonymous := *oldNode
 		anonymous.ID = ""
 		_, err := r.apply(ctx, catalog.TypeRegister, &catalog.Registration{Node: anonymous, At: time.Now().Unix()})
 		return err
 	}
-	r.log.Info("a member was replaced at another address: deregistering the old node", logging.KeyNode, m.Name,
+	r.log.Info("member was replaced at a different address, deregistering the old node", logging.KeyNode, m.Name,
 		logging.KeyAddress, m.Addr, "old_address", oldNode.Address)
 	return r.deregisterNode(ctx, oldNode.Node)
 }

@@ -273,11 +273,11 @@ func (s *Server) forceLeave(name string) {
 		// it removes failed servers itself after some time.
 		wanName := gossip.WANName(name, s.cfg.Datacenter)
 		if err := s.cfg.WAN.ForceLeave(context.Background(), wanName, false); err != nil {
-			s.log.Debug("could not remove a failed server from the WAN pool", "node", name, "error", err)
+			s.log.Debug("failed to remove dead server from the WAN pool", "node", name, "error", err)
 		}
 	}
 	if err != nil {
-		s.log.Warn("could not remove a failed server", "node", name, "error", err)
+		s.log.Warn("failed to remove dead server", "node", name, "error", err)
 	}
 }
 
@@ -370,11 +370,11 @@ func (s *Server) PortComponents(
 	c.Listener = s.cfg.Mux.GRPCListener()
 	calls, err := rpc.NewServer(c, append(s.rpcHandlers(), handlers...)...)
 	if err != nil {
-		return nil, fmt.Errorf("prepare calls: %w", err)
+		return nil, fmt.Errorf("create RPC server: %w", err)
 	}
 	components := []lifecycle.Component{
-		{Name: "cluster port", Run: s.cfg.Mux.Run},
-		{Name: "calls", Run: calls.Run},
+		{Name: "RPC listener", Run: s.cfg.Mux.Run},
+		{Name: "RPC server", Run: calls.Run},
 	}
 	if len(withoutCert) == 0 {
 		return components, nil
@@ -384,7 +384,7 @@ func (s *Server) PortComponents(
 	c.MaxRequestBytes, c.MaxConcurrentStreams = 32<<10, 4
 	signing, err := rpc.NewServer(c, withoutCert...)
 	if err != nil {
-		return nil, fmt.Errorf("prepare certificate signing: %w", err)
+		return nil, fmt.Errorf("create certificate signing server: %w", err)
 	}
 	return append(components, lifecycle.Component{Name: "certificate signing", Run: signing.Run}), nil
 }
@@ -396,20 +396,20 @@ func (s *Server) ClusterComponents(tasks []leader.Task) []lifecycle.Component {
 		{Name: "server roster", Run: s.roster.Run},
 		{Name: "raft", Run: s.node.Run},
 		{Name: "bootstrap", Run: s.runBootstrap},
-		{Name: "leader duties", Run: func(ctx context.Context, ready func()) error {
+		{Name: "leader tasks", Run: func(ctx context.Context, ready func()) error {
 			ready()
 			s.runLeaderTasks(ctx, tasks)
 			return nil
 		}},
-		{Name: "leader watch", Run: s.abortQueriesWhileLeaderless},
+		{Name: "leader monitor", Run: s.abortQueriesWhileLeaderless},
 		{Name: "identity", Run: s.propagateClusterInfo},
-		{Name: "other clusters", Run: s.switchToDiscoveredClusters},
-		{Name: "recovery without this server", Run: s.resetWhenSuperseded},
-		{Name: "state comparison", Run: s.stateChecker.run},
+		{Name: "cluster discovery", Run: s.switchToDiscoveredClusters},
+		{Name: "peers.json recovery monitor", Run: s.resetWhenSuperseded},
+		{Name: "state verification", Run: s.stateChecker.run},
 	}
 	if s.cfg.WAN != nil {
 		cluster = append(cluster, lifecycle.Component{
-			Name: "wan join",
+			Name: "WAN join",
 			Run: func(ctx context.Context, ready func()) error {
 				ready()
 				return keepLANServersInWAN(ctx, s.id, s.roster, s.cfg.WAN, s.log)
@@ -447,9 +447,9 @@ func (s *Server) runBootstrap(ctx context.Context, ready func()) error {
 // them like a new term, because it invalidates all that they have derived from the state.
 func (s *Server) runLeaderTasks(ctx context.Context, resourceTasks []leader.Task) {
 	tasks := []leader.Task{
-		{Name: "log format", Run: s.format.runFormatUpgrades},
-		{Name: "number of voters", Run: s.trackMaxVoterCount},
-		{Name: "state comparison", Run: s.stateChecker.writeHashMarksPeriodically},
+		{Name: "log format upgrade", Run: s.format.runFormatUpgrades},
+		{Name: "voter count", Run: s.trackMaxVoterCount},
+		{Name: "state verification", Run: s.stateChecker.writeHashMarksPeriodically},
 		{Name: "autopilot", Run: s.autopilot.run},
 		{Name: "members", Run: s.reconciler.run},
 	}
@@ -480,7 +480,7 @@ func (s *Server) Apply(ctx context.Context, typ uint8, body codec.Message) (any,
 		return nil, err
 	}
 	if len(entry) > maxCommandBytes && typ != store.TypeStage {
-		return nil, failure.Newf(failure.TooLarge, "the write has %d bytes, above the limit of %d: split it",
+		return nil, failure.Newf(failure.TooLarge, "write of %d bytes exceeds the limit of %d; split it into smaller writes",
 			len(entry), maxCommandBytes)
 	}
 	start := time.Now()
@@ -602,7 +602,7 @@ func (p *logProgress) checkSender(expected gossip.Server, rpcErr error) (*logPro
 		return nil, rpcErr
 	}
 	if p.ID != "" && p.ID != expected.RaftID {
-		return nil, fmt.Errorf("server %s answers at %s, not %s", p.ID, expected.Addr, expected.RaftID)
+		return nil, fmt.Errorf("server %s responded at %s, expected %s", p.ID, expected.Addr, expected.RaftID)
 	}
 	return p, nil
 }

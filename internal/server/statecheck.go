@@ -71,7 +71,7 @@ func (c *divergenceChecker) run(ctx context.Context, ready func()) error {
 			start := time.Now()
 			sum := sha256.New()
 			if err := c.db.Persist(marked.Tx, sum); err != nil {
-				c.log.Error("could not hash the state", "index", marked.Index, "error", err)
+				c.log.Error("failed to hash the state", "index", marked.Index, "error", err)
 			} else {
 				c.hash.Set(stateHash{index: marked.Index, sum: sum.Sum(nil), took: time.Since(start)})
 				c.compareAndResetIfDiverged(ctx)
@@ -136,7 +136,7 @@ func (c *divergenceChecker) compareAndResetIfDiverged(ctx context.Context) {
 			if err != nil || len(resp.Sum) == 0 || bytes.Equal(resp.Sum, local.sum) {
 				return
 			}
-			c.log.Error("the state of another server differs from this one's", "server", known[p.ID].Name, "index", local.index)
+			c.log.Error("another server's state differs from this server's", "server", known[p.ID].Name, "index", local.index)
 			mu.Lock()
 			defer mu.Unlock()
 			others[string(resp.Sum)]++
@@ -147,9 +147,9 @@ func (c *divergenceChecker) compareAndResetIfDiverged(ctx context.Context) {
 		if count <= len(peers)/2 {
 			continue
 		}
-		c.log.Error("this server's state differs from that of the majority: it copies all data again as a new server", "index", local.index)
+		c.log.Error("this server's state differs from the majority, rejoining as a new server and replicating all data", "index", local.index)
 		if err := c.node.Abandon(ctx, "differs", func() error { return nil }); err != nil && !errors.Is(err, context.Canceled) {
-			c.log.Error("could not discard the differing state", "error", err)
+			c.log.Error("failed to discard the diverged state", "error", err)
 		}
 		return
 	}

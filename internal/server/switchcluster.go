@@ -34,7 +34,7 @@ func (s *Server) switchToDiscoveredClusters(ctx context.Context, ready func()) e
 		retry, err := s.abandonForOtherCluster(ctx, others)
 		if err != nil && err.Error() != logged {
 			logged = err.Error()
-			s.log.Warn("found another cluster; both clusters stay separate", "server", others[0].Name, "address", others[0].Addr,
+			s.log.Warn("discovered another cluster, not merging with it", "server", others[0].Name, "address", others[0].Addr,
 				"cluster", identity.ShortClusterID(others[0].ClusterID), "error", err)
 		}
 		if retry {
@@ -77,7 +77,7 @@ func (s *Server) abandonForOtherCluster(ctx context.Context, foreignServers []go
 		if !response.HasState || !response.Keep && localCluster > other.ClusterID {
 			return false, nil // the other server abandons its cluster
 		}
-		s.log.Warn("this server's cluster has no data and no other server: the server abandons it and joins the other cluster",
+		s.log.Warn("joining another cluster because this server's cluster has no data and no other servers",
 			"cluster", identity.ShortClusterID(localCluster), "other_cluster", identity.ShortClusterID(other.ClusterID), "address", other.Addr)
 		s.nextJoinAddress.Store(&other.GossipAddr)
 		return false, s.node.Abandon(ctx, "abandoned", s.checkClusterEmpty)

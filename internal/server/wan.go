@@ -25,8 +25,8 @@ func keepLANServersInWAN(ctx context.Context, localRaftID string, lan *roster.Ro
 	for {
 		_, changed := lan.Changes().Watch()
 		if names := foreign.update(lan.Members(), wan.Members(), time.Now()); len(names) > 0 {
-			log.Error("another cluster in the WAN pool has a datacenter with the same name; requests from other datacenters can reach either: "+
-				"start one of the two with an empty data_dir and another `datacenter`", "servers", names)
+			log.Error("another cluster in the WAN pool uses the same datacenter name, so requests from other datacenters may "+
+				"reach either one; restart one of them with an empty data_dir and a different `datacenter`", "servers", names)
 		}
 		in := map[string]bool{}
 		for _, m := range wan.Members() {
@@ -40,7 +40,7 @@ func keepLANServersInWAN(ctx context.Context, localRaftID string, lan *roster.Ro
 				continue
 			}
 			if _, err := wan.Join(ctx, []string{server.WANAddr}); err != nil {
-				log.Debug("could not join a server of this datacenter over the WAN yet", "server", server.Name, "error", err)
+				log.Debug("failed to join a local server in the WAN pool, will retry", "server", server.Name, "error", err)
 			}
 		}
 		backoff.SleepUntilSignal(ctx, changed, wanJoinInterval)

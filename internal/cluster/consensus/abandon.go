@@ -9,7 +9,7 @@ import (
 
 // ErrAbandoned is returned by Run after [Node.Abandon]. The server no longer has a log and can be restarted as a new
 // server.
-var ErrAbandoned = errors.New("this server has moved its log away and restarts as a new server")
+var ErrAbandoned = errors.New("this server archived its Raft log and is restarting as a new server")
 
 // abandonError makes Run return and then rename the log directory.
 type abandonError struct{ reason string }
@@ -45,8 +45,8 @@ func (n *Node) archiveLogDir(a *abandonError) error {
 	}
 	archived, err := ArchiveDir(n.cfg.Dir, a.reason)
 	if err != nil {
-		return fmt.Errorf("remove the log of this server: %w", err)
+		return fmt.Errorf("archive the Raft log: %w", err)
 	}
-	n.log.Warn("moved the log of this server away; it restarts as a new server", "set_aside_as", archived, "reason", a.reason)
+	n.log.Warn("archived the Raft log, restarting as a new server", "archived_to", archived, "reason", a.reason)
 	return ErrAbandoned
 }

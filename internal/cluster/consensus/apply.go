@@ -81,7 +81,7 @@ func (w *proposer) reserveInFlight(commandBytes int) (func(), error) {
 	}
 	if w.inFlightBytes.Add(int64(commandBytes)) > w.cfg.MaxInFlightBytes {
 		w.inFlightBytes.Add(-int64(commandBytes))
-		return nil, failure.Newf(failure.RateLimited, "over %d bytes of writes are waiting for the log", w.cfg.MaxInFlightBytes)
+		return nil, failure.Newf(failure.RateLimited, "too many pending writes: more than %d bytes are waiting to be committed", w.cfg.MaxInFlightBytes)
 	}
 	w.inFlight.Add(1)
 	return func() {
@@ -145,13 +145,13 @@ func classifyApplyError(err error, f raft.ApplyFuture) error {
 	var w *waitAbortedError
 	switch {
 	case errors.As(err, &w):
-		return failure.Newf(failure.OutcomeUnknown, "result of the write is unknown: %w", err)
+		return failure.Newf(failure.OutcomeUnknown, "write outcome is unknown: %w", err)
 	case errors.Is(err, raft.ErrNotLeader), errors.Is(err, raft.ErrLeadershipTransferInProgress):
 		// In every state, raft returns these before it adds the entry to the log.
 		return failure.Newf(failure.NoLeader, "%s: %w", failure.TextNoLeader, err)
 	case errors.Is(err, raft.ErrEnqueueTimeout):
 		// raft either queues the entry or returns this error, in one select.
-		return failure.Newf(failure.Unavailable, "the leader did not accept the write in time: %w", err)
+		return failure.Newf(failure.Unavailable, "timed out waiting for the leader to accept the write: %w", err)
 	case errors.Is(err, raft.ErrRaftShutdown) && f.Index() == 0:
 		return failure.Newf(failure.Unavailable, "server is shutting down: %w", err)
 	case failpoint.On(failpoint.CertainFailure):
@@ -159,7 +159,7 @@ func classifyApplyError(err error, f raft.ApplyFuture) error {
 	default:
 		// ErrLeadershipLost, ErrAbortedByRestore, or a failed append, whose entry may still be on
 		// disk after a restart.
-		return failure.Newf(failure.OutcomeUnknown, "result of the write is unknown: %w", err)
+		return failure.Newf(failure.OutcomeUnknown, "write outcome is unknown: %w", err)
 	}
 }
 

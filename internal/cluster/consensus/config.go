@@ -169,11 +169,11 @@ func (c *Config) Validate() error {
 	case c.Stream == nil && c.Transport == nil:
 		return errors.New("consensus: no stream layer")
 	case c.RetainSnapshots < 1:
-		return errors.New("consensus: at least one snapshot must be kept")
+		return errors.New("consensus: at least one snapshot must be retained")
 	case c.StallLimit <= 0, c.HoldTimeout <= 0, c.EnqueueTimeout <= 0, c.StopTimeout <= 0, c.MaxInFlightBytes <= 0:
 		return errors.New("consensus: limits must be positive")
 	case len(c.NoOp) == 0:
-		return errors.New("consensus: no command that changes nothing")
+		return errors.New("consensus: missing no-op command")
 	}
 	if err := raft.ValidateConfig(c.raftConfig()); err != nil {
 		return fmt.Errorf("consensus: %w", err)

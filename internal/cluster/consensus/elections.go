@@ -99,9 +99,9 @@ func (e *electionPolicy) endProbationIfCaughtUp(logs raft.LogStore) {
 		}
 	}
 	if err := p.removeFile(); err != nil {
-		e.log.Warn("could not end the probation", logging.KeyError, err)
+		e.log.Warn("failed to restore this server's right to vote", logging.KeyError, err)
 		return
 	}
 	e.probation.Store(nil)
-	e.log.Info("this server has caught up and may vote again", logging.KeyIndex, p.Index, logging.KeyTerm, p.Term)
+	e.log.Info("caught up with the leader, voting again", logging.KeyIndex, p.Index, logging.KeyTerm, p.Term)
 }

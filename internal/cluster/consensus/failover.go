@@ -86,7 +86,7 @@ func (f *crashDetector) campaignIfLeaderCrashed(ctx context.Context) {
 	if f.raft.State() != raft.Follower {
 		return
 	}
-	f.cfg.Logger.Info("the leader's process has ended; starting an election", logging.KeyLeader, id, logging.KeyAddress, addr)
+	f.cfg.Logger.Info("leader process exited, starting an election", logging.KeyLeader, id, logging.KeyAddress, addr)
 	f.startElection(f.cfg.ID, ctx.Done())
 }
 

@@ -62,7 +62,7 @@ func (m *fsmWrapper) ApplyBatch(logs []*raft.Log) []any {
 	for i, r := range responses {
 		if err, rejected := r.(error); rejected && failure.Is(err, failure.Unsupported) {
 			// Newer servers have applied it, so without it the state would differ.
-			m.unknownCommandErr = fmt.Errorf("apply log entry %d: %w: upgrade this server", logs[i].Index, err)
+			m.unknownCommandErr = fmt.Errorf("apply log entry %d: %w; upgrade this server", logs[i].Index, err)
 			if m.stopNode != nil {
 				_ = m.stopNode(m.unknownCommandErr) // returns after the Node has stopped
 			}

@@ -29,8 +29,8 @@ const (
 )
 
 var (
-	errFullDisk = loggedError{errors.New("this server's disk is full: it does not become a candidate")}
-	errNoSpace  = errors.New("the log has no room for another file")
+	errFullDisk = loggedError{errors.New("this server cannot become leader because its disk is full")}
+	errNoSpace  = errors.New("no disk space for another Raft log segment")
 )
 
 // diskSpaceReporter is the part of raftlog.Disk that deals with free space.
@@ -83,7 +83,7 @@ func (c *commitMonitor) updateStuckSince(r *raft.Raft, stallLimit time.Duration)
 func (w *diskWatchdog) markDiskFull(err error) *diskFullState {
 	f := &diskFullState{since: time.Now(), err: err}
 	if w.full.CompareAndSwap(nil, f) {
-		w.log.Error("the disk is full: this server accepts no writes until space is freed; reads continue", logging.KeyError, err)
+		w.log.Error("disk is full, rejecting writes until space is freed; reads are still served", logging.KeyError, err)
 		return f
 	}
 	if known := w.full.Load(); known != nil {
@@ -142,7 +142,7 @@ func (s *spaceMonitor) run(ctx context.Context) {
 		case f == nil:
 		case err == nil:
 			s.watchdog.full.Store(nil)
-			s.cfg.Logger.Info("the disk has free space again: this server accepts writes", logging.KeyDuration, time.Since(f.since))
+			s.cfg.Logger.Info("disk space is available again, accepting writes", logging.KeyDuration, time.Since(f.since))
 		default:
 			s.tryTransferLeadership(ctx, f)
 		}
@@ -160,7 +160,7 @@ func (s *spaceMonitor) tryTransferLeadership(ctx context.Context, f *diskFullSta
 	defer cancel()
 	if err := s.transfer(ctx, ""); err != nil {
 		if last == nil {
-			s.cfg.Logger.Warn("could not transfer leadership from this server, whose disk is full", logging.KeyError, err)
+			s.cfg.Logger.Warn("disk is full and leadership transfer failed", logging.KeyError, err)
 		}
 		now := time.Now()
 		f.transferFailedAt.Store(&now)
@@ -197,7 +197,7 @@ func (s *spaceMonitor) deleteSnapshottedEntries() {
 		err = s.store.logs.DeleteRange(first, to)
 	}
 	if err != nil {
-		s.cfg.Logger.Warn("could not shorten the log to free disk space", logging.KeyError, err)
+		s.cfg.Logger.Warn("failed to truncate the Raft log to free disk space", logging.KeyError, err)
 	}
 }
 
@@ -206,7 +206,8 @@ func (s *spaceMonitor) checkWritable() error {
 	f := s.watchdog.detectDiskFull()
 	if f == nil {
 		if since := s.commits.stuckSince.Load(); since != nil {
-			return failure.Newf(failure.NotStored, "nothing was written: no majority of the servers has stored anything since %s; `ctl doctor` shows their disks",
+			return failure.Newf(failure.NotStored, "nothing was written: a majority of servers has been unable to store "+
+				"writes since %s; run `ctl doctor` to check their disks",
 				since.Format(time.RFC3339))
 		}
 		return nil
@@ -214,6 +215,6 @@ func (s *spaceMonitor) checkWritable() error {
 	if f.transferFailedAt.Load() == nil && !s.elections.isOnlyVoter() {
 		return failure.Newf(failure.NoLeader, "%s: %w", failure.TextNoLeader, errFullDisk) // another server takes over
 	}
-	return failure.Newf(failure.NotStored, "nothing was written: the disk of the leader, %s, has been full since %s: %w",
+	return failure.Newf(failure.NotStored, "nothing was written: the disk on the leader (%s) has been full since %s: %w",
 		s.address, f.since.Format(time.RFC3339), f.err)
 }

@@ -151,7 +151,7 @@ func TestFullDisksOfAMajority(t *testing.T) {
 		}
 		start := time.Now()
 		_, _, err := l.Apply(t.Context(), []byte("y"))
-		if !failure.Is(err, failure.NotStored) || !strings.Contains(err.Error(), "no majority") || time.Since(start) > 0 {
+		if !failure.Is(err, failure.NotStored) || !strings.Contains(err.Error(), "a majority of servers has been unable") || time.Since(start) > 0 {
 			t.Errorf("a write after %s: %v", time.Since(start), err)
 		}
 		l.assertCommands(t, "before")

@@ -111,7 +111,7 @@ func (s *leaderMonitor) resetSilenceIfLeaderResponds(ctx context.Context, id raf
 	if err != nil || reply.ID != string(id) || !reply.Leads {
 		return
 	}
-	s.cfg.Logger.Debug("the leader sends no heartbeats, but answers", logging.KeyLeader, id)
+	s.cfg.Logger.Debug("leader is reachable but is not sending heartbeats", logging.KeyLeader, id)
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.ticks = 0
@@ -153,7 +153,7 @@ func (s *leaderMonitor) campaignIfMajorityAgrees(ctx context.Context, leader raf
 	if s.raft.State() != raft.Follower || s.raft.CurrentTerm() != local.Term {
 		return // another server has started an election
 	}
-	s.cfg.Logger.Info("the leader is silent; starting an election", logging.KeyLeader, leader)
+	s.cfg.Logger.Info("lost contact with the leader, starting an election", logging.KeyLeader, leader)
 	s.startElection(s.cfg.ID, ctx.Done())
 }
 
@@ -202,7 +202,7 @@ func (n *Node) HandleReplace(_ context.Context, req ReplaceRequest) (ReplaceRepl
 		return ReplaceReply{}, err
 	}
 	if r.leaderMonitor == nil {
-		return ReplaceReply{}, failure.New(failure.Internal, "consensus: no way to ask other servers")
+		return ReplaceReply{}, failure.New(failure.Internal, "consensus: no RPC client for other servers")
 	}
 	return ReplaceReply{ID: n.cfg.ID, Agrees: r.leaderMonitor.agreesToReplaceLeader(req)}, nil
 }

@@ -107,12 +107,12 @@ func (t *leaderTracker) publishLeadership(ctx context.Context) {
 	switch {
 	case now.IsLeader:
 		t.unresponsive.Clear() // these are from an earlier term
-		t.cfg.Logger.Info("this server is the leader", logging.KeyTerm, now.Term)
+		t.cfg.Logger.Info("acquired leadership", logging.KeyTerm, now.Term)
 		t.wg.Go(func() { t.commitFirstEntryOfTerm(ctx, now.Term) })
 	case was.IsLeader:
-		t.cfg.Logger.Info("this server is no longer the leader", logging.KeyTerm, now.Term, logging.KeyLeader, now.LeaderID)
+		t.cfg.Logger.Info("lost leadership", logging.KeyTerm, now.Term, logging.KeyLeader, now.LeaderID)
 	case now.LeaderID != "" && now.LeaderID != was.LeaderID:
-		t.cfg.Logger.Info("new leader", logging.KeyLeader, now.LeaderID, logging.KeyAddress, now.LeaderAddr, logging.KeyTerm, now.Term)
+		t.cfg.Logger.Info("new leader elected", logging.KeyLeader, now.LeaderID, logging.KeyAddress, now.LeaderAddr, logging.KeyTerm, now.Term)
 	}
 }
 
@@ -142,7 +142,7 @@ func (t *leaderTracker) commitFirstEntryOfTerm(ctx context.Context, term uint64)
 		}
 		f := t.raft.Apply(command, t.cfg.EnqueueTimeout)
 		if err := awaitFuture(ctx, f); err != nil {
-			t.cfg.Logger.Debug("could not commit the first entry of the term", logging.KeyTerm, term, logging.KeyError, err)
+			t.cfg.Logger.Debug("failed to commit the first entry of the term", logging.KeyTerm, term, logging.KeyError, err)
 			backoff.Sleep(ctx, 10*time.Millisecond)
 			continue
 		}
@@ -159,7 +159,7 @@ func (t *leaderTracker) transferLeadership(ctx context.Context, id string) error
 	if t.raft.State() != raft.Leader {
 		return errNoLeader()
 	}
-	err := failure.Newf(failure.Invalid, "transfer leadership: no voter %q answers", id)
+	err := failure.Newf(failure.Invalid, "transfer leadership: voter %q not found or not responding", id)
 	for _, s := range t.raft.GetConfiguration().Configuration().Servers {
 		_, silent := t.unresponsive.Load(s.ID)
 		if s.Suffrage != raft.Voter || string(s.ID) == t.cfg.ID || silent || id != "" && id != string(s.ID) {
@@ -170,7 +170,7 @@ func (t *leaderTracker) transferLeadership(ctx context.Context, id string) error
 			return nil
 		}
 		err = classifyMembershipError("transfer leadership", err)
-		t.cfg.Logger.Debug("the server did not take over leadership", logging.KeyServer, s.ID, logging.KeyError, err)
+		t.cfg.Logger.Debug("failed to transfer leadership to server", logging.KeyServer, s.ID, logging.KeyError, err)
 		if ctx.Err() != nil {
 			break
 		}

@@ -48,7 +48,7 @@ func implausibleTermReason(received, current uint64) string {
 	if received <= current+maxTermStep {
 		return ""
 	}
-	return fmt.Sprintf("term %d is far beyond this server's term %d", received, current)
+	return fmt.Sprintf("term %d is too far ahead of this server's term %d", received, current)
 }
 
 // rejectionLogInterval is the minimum time between two log lines for the same reason, because a leader sends many
@@ -64,9 +64,9 @@ func (g *guardedTransport) logAndReject(from []byte, reason string) error {
 	}
 	g.lastRejection.Unlock()
 	if !repeated {
-		g.log.Warn("message to Raft refused", "from", string(from), "reason", reason)
+		g.log.Warn("rejected Raft message", "from", string(from), "reason", reason)
 	}
-	return failure.Newf(failure.Conflict, "message refused: %s", reason)
+	return failure.Newf(failure.Conflict, "message rejected: %s", reason)
 }
 
 // validateRPC returns an error if a message from another server must be rejected.
@@ -101,8 +101,8 @@ func (g *guardedTransport) clonedServerReason(from raft.RPCHeader) string {
 	if addr == "" || equalAddrIgnoringZone(addr, string(from.Addr)) {
 		return ""
 	}
-	return fmt.Sprintf("server %s is known at %s: if it moved, this ends once gossip knows the new address; "+
-		"if it still runs there, the sender is a copy of it: stop that one", from.ID, addr)
+	return fmt.Sprintf("server %s is expected at %s; if its address changed, wait for gossip to propagate the new one; if it "+
+		"is still running there, the sender is a clone and must be stopped", from.ID, addr)
 }
 
 // equalAddrIgnoringZone reports whether two addresses, host:port, are equal. It ignores IPv6 zones, which

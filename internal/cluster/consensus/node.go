@@ -265,7 +265,7 @@ func (n *Node) drainAndTransferLeadership(r *runState) {
 		return
 	}
 	if err := n.TransferLeadership(ctx, ""); err != nil {
-		n.log.Warn("leadership was not transferred before the stop", logging.KeyError, err)
+		n.log.Warn("failed to transfer leadership before shutdown", logging.KeyError, err)
 	}
 }
 

@@ -33,7 +33,7 @@ func OverrideServers(c Config, choose func(known []Server, generation uint64) ([
 	}
 	defer func() { err = errors.Join(err, s.close()) }()
 	if s.probation != nil {
-		return fmt.Errorf("%w: it has not caught up since its log was corrupt", ErrNoLog)
+		return fmt.Errorf("%w: it has not caught up with the leader since its log was corrupted", ErrNoLog)
 	}
 	end, known, err := s.logEndIgnoringOverride()
 	if err != nil {

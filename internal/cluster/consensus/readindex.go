@@ -98,7 +98,7 @@ func (s *linearizableReader) waitForReadIndex(ctx context.Context) (uint64, erro
 		}
 		left := s.cfg.HoldTimeout - time.Since(began)
 		if left <= 0 {
-			s.cfg.Logger.Debug("no leader confirmed a read", logging.KeyError, err)
+			s.cfg.Logger.Debug("failed to confirm a read with the leader", logging.KeyError, err)
 			return 0, errNoLeader()
 		}
 		if err := s.waitForLeadershipChange(ctx, min(left, 20*time.Millisecond+rand.N(30*time.Millisecond))); err != nil {
@@ -159,7 +159,7 @@ func (s *linearizableReader) requestReadIndex(ctx context.Context) (uint64, erro
 	case l.LeaderID == "":
 		return 0, errNoLeader()
 	case s.cfg.Peers == nil:
-		return 0, failure.New(failure.Internal, "consensus: no way to ask the leader")
+		return 0, failure.New(failure.Internal, "consensus: no RPC client for the leader")
 	}
 	resp, err := s.cfg.Peers.ReadIndex(ctx, string(s.addresses.gossipAddressOr(raft.ServerID(l.LeaderID), raft.ServerAddress(l.LeaderAddr))), ReadIndexRequest{
 		ID:         s.cfg.ID,
@@ -244,7 +244,7 @@ func (s *linearizableReader) confirmLeadership(ctx context.Context) (ReadIndexRe
 		return resp, nil
 	}
 	if s.cfg.Peers == nil {
-		return ReadIndexResponse{}, failure.New(failure.Internal, "consensus: no way to ask the other servers")
+		return ReadIndexResponse{}, failure.New(failure.Internal, "consensus: no RPC client for other servers")
 	}
 	ctx, cancel := context.WithTimeout(ctx, s.leadershipConfirmTimeout())
 	defer cancel()

@@ -81,16 +81,16 @@ func (c *stateRestorer) restoreSnapshotAndReplay() (raft.SnapshotStore, error) {
 	}
 	if len(snaps) > 0 {
 		if err := c.loadSnapshot(snaps[0].ID); err != nil {
-			c.cfg.Logger.Warn("could not restore the newest snapshot", logging.KeyError, err)
+			c.cfg.Logger.Warn("failed to restore the latest snapshot", logging.KeyError, err)
 			return c.store.snaps, nil // raft tries older snapshots
 		}
 		*to, c.snapshot = *snaps[0], *snaps[0]
 	}
 	if err := c.replayLog(to, c.store.disk.AppliedIndex(), c.cfg.MaxAppendEntries); err != nil {
-		return nil, fmt.Errorf("apply the log: %w", err)
+		return nil, fmt.Errorf("replay the Raft log: %w", err)
 	}
 	c.restored, c.machine.recording = to, true
-	c.cfg.Logger.Info("state restored", logging.KeyIndex, to.Index, "snapshot", c.snapshot.Index, logging.KeyDuration, time.Since(began))
+	c.cfg.Logger.Info("restored state", logging.KeyIndex, to.Index, "snapshot", c.snapshot.Index, logging.KeyDuration, time.Since(began))
 	s := &restoredSnapshotStore{SnapshotStore: c.store.snaps}
 	s.first.Store(to)
 	return s, nil

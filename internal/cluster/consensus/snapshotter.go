@@ -68,7 +68,7 @@ func (s *snapshotter) takeSnapshot(ctx context.Context) error {
 func (s *snapshotter) trySnapshot(ctx context.Context) bool {
 	err := s.takeSnapshot(ctx)
 	if err != nil && !errors.Is(err, raft.ErrNothingNewToSnapshot) && ctx.Err() == nil {
-		s.cfg.Logger.Warn("could not take a snapshot", logging.KeyError, err)
+		s.cfg.Logger.Warn("failed to take snapshot", logging.KeyError, err)
 	}
 	return err == nil
 }

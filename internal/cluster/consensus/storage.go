@@ -56,15 +56,15 @@ func openOrQuarantineStorage(c *Config, log *slog.Logger) (*storage, error) {
 		return s, err
 	}
 	if c.OnCorruption == FailStart {
-		return nil, fmt.Errorf("%w; this server has no others to copy from and does not start: "+
-			"restore the directory from a backup, or move %s away to start empty", err, c.Dir)
+		return nil, fmt.Errorf("%w; cannot start because there are no other servers to replicate from; restore the directory "+
+			"from a backup, or move %s aside to start with no data", err, c.Dir)
 	}
 	archived, err := quarantineCorruptDir(c.Dir, d, c.PreserveFiles)
 	if err != nil {
 		return nil, err
 	}
-	log.Error("stored raft state is damaged; starting empty, without a vote until caught up with the leader",
-		logging.KeyError, d, "set_aside_as", archived)
+	log.Error("Raft data is corrupt; starting with no data and not voting until caught up with the leader",
+		logging.KeyError, d, "archived_to", archived)
 	return openDiskStorage(c, log)
 }
 
@@ -91,7 +91,7 @@ func openDiskStorage(c *Config, log *slog.Logger) (_ *storage, err error) {
 		Dir: c.Dir, Retain: c.RetainSnapshots, Logger: log, OnStored: s.disk.RecordSnapshot,
 		OnDiskFull: func() { s.snapshotNoSpace.Store(true) },
 		OnCorrupt: func(d *durable.CorruptionError) {
-			log.Error("moved a damaged snapshot away", logging.KeyError, d)
+			log.Error("quarantined corrupt snapshot", logging.KeyError, d)
 			trySignal(s.retakeSnapshot)
 		},
 	})
@@ -111,9 +111,9 @@ func openDiskStorage(c *Config, log *slog.Logger) (_ *storage, err error) {
 		return nil, err
 	}
 	if report.MarkMissing {
-		log.Warn("the mark of the log is missing; the log is assumed to be complete", logging.KeyPath, c.Dir)
+		log.Warn("Raft log high-water mark is missing, assuming the log is complete", logging.KeyPath, c.Dir)
 	}
-	log.Info("raft state verified", "snapshot", newest.Index, "first", report.First, "last", report.Last,
+	log.Info("verified Raft data", "snapshot", newest.Index, "first", report.First, "last", report.Last,
 		"trimmed", report.Trimmed, logging.KeyDuration, time.Since(start))
 	s.logs, s.stable, s.snaps, s.files = s.disk, s.disk, snaps, snaps
 	return s, nil
@@ -132,7 +132,7 @@ func (s *storage) syncHighWaterMark() {
 		return
 	}
 	if err := s.disk.Sync(); err != nil {
-		s.log.Warn("could not flush the mark of the log", logging.KeyError, err)
+		s.log.Warn("failed to fsync the Raft log high-water mark", logging.KeyError, err)
 	}
 }
 
@@ -142,7 +142,7 @@ func (s *storage) persistAppliedIndex(index uint64) {
 		return
 	}
 	if err := s.disk.RecordApplied(index); err != nil {
-		s.log.Warn("could not record the progress of the state", logging.KeyIndex, index, logging.KeyError, err)
+		s.log.Warn("failed to record the applied index", logging.KeyIndex, index, logging.KeyError, err)
 	}
 }
 
@@ -193,8 +193,8 @@ func loadProbation(dir string) (*probation, error) {
 	}
 	if err != nil {
 		// This is not reported as corruption, because a new quarantine would lose the Index and Term in this file.
-		return nil, fmt.Errorf("cannot determine when this server may vote again: %s; "+
-			"remove the server from the cluster, move %s away, and restart it to join again", err, dir)
+		return nil, fmt.Errorf("cannot determine when this server can safely vote again: %s; remove the server from the "+
+			"cluster, move %s aside, and restart it to rejoin", err, dir)
 	}
 	return p, nil
 }
@@ -247,7 +247,7 @@ func ArchiveDir(dir, reason string) (string, error) {
 		return "", err
 	}
 	if err := os.Rename(dir, archived); err != nil {
-		return "", fmt.Errorf("move the raft directory away: %w", err)
+		return "", fmt.Errorf("archive the Raft directory: %w", err)
 	}
 	return archived, nil
 }

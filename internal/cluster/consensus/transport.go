@@ -15,8 +15,8 @@ import (
 )
 
 var (
-	errStalled   = errors.New("this server's disk has stalled: it does not lead")
-	errProbation = errors.New("this server lost its state and has no vote until it has caught up")
+	errStalled   = errors.New("this server cannot act as leader because its disk has stalled")
+	errProbation = errors.New("this server lost its state and cannot vote until it has caught up")
 )
 
 // guardedTransport wraps raft's transport and adds rules that raft lacks: a leader whose disk has stalled sends

@@ -44,10 +44,10 @@ func (g *truncationGuard) DeleteRange(from, to uint64) error {
 		covered = kept[0].Index
 	}
 	if lost := min(to, committed); lost > covered {
-		return g.stopNode(fmt.Errorf("another server's log contradicts entries %d to %d, which are committed: this server stops "+
-			"before it loses them; the servers have data of two clusters, or one was restored from an old copy "+
-			"(compare `ctl operator raft list-peers` on all of them; before a data_dir is moved away, read "+
-			"\"Writes that only the stopped server has\" in docs/how-to/disaster-recovery.md)",
+		return g.stopNode(fmt.Errorf("stopping to avoid data loss: another server's log conflicts with committed entries %d "+
+			"to %d. Either the servers hold data from two different clusters, or one was restored from an old backup. "+
+			"Compare `ctl operator raft list-peers` on all servers, and read docs/how-to/disaster-recovery.md before "+
+			"moving any data_dir",
 			max(from, covered+1), lost))
 	}
 	return g.LogStore.DeleteRange(from, to)

@@ -113,7 +113,7 @@ func (w *diskWatchdog) stopNodeUnlessDiskFull(key []byte, err error) error {
 	if err == nil {
 		return nil
 	}
-	err = fmt.Errorf("store raft's %s: %w", key, err)
+	err = fmt.Errorf("store Raft %s: %w", key, err)
 	if disk.IsFull(err) {
 		w.markDiskFull(err)
 		return err

@@ -36,14 +36,14 @@ const (
 // Open creates the data directory if necessary and locks it for this agent.
 func Open(dir string) (*dirlock.Lock, error) {
 	if err := os.MkdirAll(dir, 0o700); err != nil {
-		return nil, fmt.Errorf("data_dir %s cannot be created: %w; create it, or set data_dir to a directory that this user can write", dir, err)
+		return nil, fmt.Errorf("cannot create data_dir %s: %w; create it yourself, or set data_dir to a directory that this user can write to", dir, err)
 	}
 	lock, err := dirlock.Acquire(dir)
 	switch {
 	case failure.Is(err, failure.Conflict):
 		return nil, fmt.Errorf("data_dir: %w", err)
 	case err != nil:
-		return nil, fmt.Errorf("data_dir %s cannot be used: %w; set it to a directory that this user can write", dir, err)
+		return nil, fmt.Errorf("cannot use data_dir %s: %w; set it to a directory that this user can write to", dir, err)
 	}
 	return lock, nil
 }
@@ -65,11 +65,11 @@ func LoadOrCreateNodeID(dir, configured string) (string, error) {
 	case err == nil && configured == "":
 		id := strings.ToLower(strings.TrimSpace(string(stored)))
 		if _, err := uuid.Parse(id); err != nil {
-			return "", fmt.Errorf("%s does not contain a node id (a UUID): %w; restore it, or remove the file to become a new node", path, err)
+			return "", fmt.Errorf("%s does not contain a valid node ID (UUID): %w; restore the file, or remove it to start as a new node", path, err)
 		}
 		return id, nil
 	case err != nil && !errors.Is(err, fs.ErrNotExist):
-		return "", fmt.Errorf("read node id: %w", err)
+		return "", fmt.Errorf("read node ID: %w", err)
 	}
 	id := strings.ToLower(configured)
 	if id == "" {
@@ -103,7 +103,7 @@ func OpenServerIdentity(dir, configured string, policy consensus.CorruptionPolic
 		_, kept := os.Stat(filepath.Join(dir, fileNodeID))
 		switch {
 		case ran == nil && kept == nil:
-			log.Warn("the log of this server is missing: it joins as a new server with a new node id", logging.KeyPath, logDir)
+			log.Warn("Raft log is missing, joining as a new server with a new node ID", logging.KeyPath, logDir)
 			if err := os.Remove(filepath.Join(dir, fileNodeID)); err != nil {
 				return "", nil, err
 			}
@@ -117,7 +117,7 @@ func OpenServerIdentity(dir, configured string, policy consensus.CorruptionPolic
 	}
 	ids, err := identity.Open(logDir, id, chosen)
 	if err == nil && ids.Get().Recovering {
-		return "", nil, fmt.Errorf("a recovery from %s was interrupted: write the file again to complete it", filepath.Join(logDir, filePeers))
+		return "", nil, fmt.Errorf("recovery from %s was interrupted; create the file again to finish the recovery", filepath.Join(logDir, filePeers))
 	}
 	if !durable.IsCorruption(err) || policy == consensus.FailStart {
 		return id, ids, err
@@ -126,7 +126,7 @@ func OpenServerIdentity(dir, configured string, policy consensus.CorruptionPolic
 	if failed != nil {
 		return "", nil, errors.Join(err, failed)
 	}
-	log.Error("the identity of this server is damaged; it joins as a new server", logging.KeyError, err, "set_aside_as", archived)
+	log.Error("server identity file is corrupt, joining as a new server", logging.KeyError, err, "archived_to", archived)
 	return OpenServerIdentity(dir, configured, policy, log)
 }
 
@@ -165,11 +165,11 @@ func CheckRejoinAge(dir string, maxAge time.Duration, now time.Time) error {
 	}
 	var m serverMetadata
 	if err := json.Unmarshal(b, &m); err != nil {
-		return fmt.Errorf("%s is damaged: %w; remove the file if this server was stopped less than %v ago", path, err, maxAge)
+		return fmt.Errorf("%s is corrupt: %w; remove the file if this server was stopped less than %v ago", path, err, maxAge)
 	}
 	if downtime := now.Sub(time.Unix(m.LastSeenUnix, 0)); downtime > maxAge {
-		return fmt.Errorf("this server was last seen %v ago, longer than server_rejoin_age_max (%v): the cluster may have replaced it; "+
-			"move data_dir away to join as a new server, or remove %s if it is still the same cluster", downtime.Round(time.Minute), maxAge, path)
+		return fmt.Errorf("this server was last seen %v ago, which exceeds server_rejoin_age_max (%v), and may have been "+
+			"replaced; move data_dir aside to join as a new server, or remove %s if the cluster is still the same", downtime.Round(time.Minute), maxAge, path)
 	}
 	return nil
 }

@@ -42,7 +42,7 @@ func RecoverPeers(c consensus.Config) error {
 		return nil
 	}
 	if err := recoverFromPeersFile(c, path); err != nil {
-		return fmt.Errorf("recover from %s: %w; correct that, or delete the file if no recovery is needed", path, err)
+		return fmt.Errorf("recover from %s: %w; fix the problem, or delete the file if no recovery is needed", path, err)
 	}
 	return nil
 }
@@ -87,7 +87,7 @@ func recoverFromPeersFile(c consensus.Config, path string) error {
 	if err := os.Remove(path); err != nil {
 		return err
 	}
-	c.Logger.Warn("replaced the Raft configuration with peers.json and deleted the file; writes that only the other servers had are lost",
+	c.Logger.Warn("replaced the Raft configuration with peers.json and deleted the file; writes stored only on the other servers are lost",
 		logging.KeyPath, c.Dir, "servers", servers)
 	return durable.SyncDir(c.Dir)
 }
@@ -99,9 +99,9 @@ func readPeersFile(path string) ([]consensus.Server, error) {
 	case err != nil:
 		return nil, err
 	case !info.Mode().IsRegular():
-		return nil, errors.New("it is not a regular file")
+		return nil, errors.New("not a regular file")
 	case info.Size() > maxPeersBytes:
-		return nil, fmt.Errorf("it is larger than %d KiB", maxPeersBytes>>10)
+		return nil, fmt.Errorf("file is larger than %d KiB", maxPeersBytes>>10)
 	}
 	text, err := os.ReadFile(path)
 	if err != nil {
@@ -109,7 +109,7 @@ func readPeersFile(path string) ([]consensus.Server, error) {
 	}
 	var addresses []string
 	if json.Unmarshal(text, &addresses) == nil && len(addresses) > 0 {
-		return nil, errors.New("a list of addresses is the format of Raft protocol 2; the format is " + peersFormat)
+		return nil, errors.New("a plain list of addresses (Raft protocol 2) is not supported; the expected format is " + peersFormat)
 	}
 	var entries []struct {
 		ID       string `json:"id"`
@@ -120,34 +120,35 @@ func readPeersFile(path string) ([]consensus.Server, error) {
 	decoder.DisallowUnknownFields()
 	switch err := decoder.Decode(&entries); {
 	case errors.Is(err, io.EOF), err == nil && len(entries) == 0:
-		return nil, errors.New("it lists no servers; the format is " + peersFormat)
+		return nil, errors.New("no servers are listed; the expected format is " + peersFormat)
 	case err != nil:
-		return nil, fmt.Errorf("%w; the format is %s", err, peersFormat)
+		return nil, fmt.Errorf("%w; the expected format is %s", err, peersFormat)
 	case !json.Valid(text):
-		return nil, errors.New("there is text after the list")
+		return nil, errors.New("unexpected text after the list")
 	case len(entries) > maxPeers:
-		return nil, fmt.Errorf("it lists more than %d servers", maxPeers)
+		return nil, fmt.Errorf("more than %d servers are listed", maxPeers)
 	}
 	raftID := regexp.MustCompile(`^[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}(:[0-9a-f]{8})?$`)
 	var servers []consensus.Server
 	for i, e := range entries {
 		id := strings.ToLower(strings.TrimSpace(e.ID))
 		if !raftID.MatchString(id) {
-			return nil, fmt.Errorf("entry %d: id %.64q is not the content of a node-id file or an ID in `ctl operator raft list-peers -stale`", i+1, e.ID)
+			return nil, fmt.Errorf("entry %d: invalid id %.64q; use the contents of the server's node-id file or an ID from "+
+				"`ctl operator raft list-peers -stale`", i+1, e.ID)
 		}
 		address, err := netip.ParseAddrPort(e.Address)
 		if err != nil || address.Port() == 0 || address.Addr().IsUnspecified() {
-			return nil, fmt.Errorf("entry %d: address %.64q is not a server's IP address and RPC port, such as 10.0.0.1:8300", i+1, e.Address)
+			return nil, fmt.Errorf("entry %d: invalid address %.64q; use the server's IP address and RPC port, such as 10.0.0.1:8300", i+1, e.Address)
 		}
 		for _, prev := range servers {
 			if identity.NodeIDFromRaftID(prev.ID) == identity.NodeIDFromRaftID(id) || prev.Address == address.String() {
-				return nil, fmt.Errorf("entry %d repeats the id or the address of %s at %s", i+1, prev.ID, prev.Address)
+				return nil, fmt.Errorf("entry %d has the same id or address as %s at %s", i+1, prev.ID, prev.Address)
 			}
 		}
 		servers = append(servers, consensus.Server{ID: id, Address: address.String(), Voter: !e.NonVoter})
 	}
 	if !slices.ContainsFunc(servers, func(s consensus.Server) bool { return s.Voter }) {
-		return nil, errors.New("every server has non_voter set, so none can become the leader")
+		return nil, errors.New("all servers have non_voter set, so no leader can be elected")
 	}
 	return servers, nil
 }
@@ -170,11 +171,11 @@ func rewriteToRaftIDs(servers, known []consensus.Server, selfRaftID string) (unk
 		case len(matches) == 1:
 			servers[i].ID = matches[0]
 		case !slices.Contains(matches, s.ID):
-			return nil, fmt.Errorf("entry %d: the node has the Raft IDs %s: use that of its current data", i+1, strings.Join(matches, " and "))
+			return nil, fmt.Errorf("entry %d: the node has multiple Raft IDs (%s); use the one that matches its current data", i+1, strings.Join(matches, " and "))
 		}
 	}
 	if !slices.ContainsFunc(servers, func(s consensus.Server) bool { return s.ID == selfRaftID }) {
-		return nil, fmt.Errorf("it does not list this server, whose id is %s", selfRaftID)
+		return nil, fmt.Errorf("this server (id %s) is not listed", selfRaftID)
 	}
 	slices.SortFunc(servers, func(a, b consensus.Server) int { return strings.Compare(a.ID, b.ID) })
 	return unknownIDs, nil

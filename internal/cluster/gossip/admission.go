@@ -122,10 +122,10 @@ func newAdmission(c Config, filter *transport.Filter, conflicts *conflictTracker
 // decodeCandidate decodes a member. It fails for members that Serf itself would reject.
 func decodeCandidate(n *memberlist.Node) (*candidate, error) {
 	if len(n.Addr) != net.IPv4len && len(n.Addr) != net.IPv6len {
-		return nil, fmt.Errorf("member %q refused: its address has %d bytes", n.Name, len(n.Addr))
+		return nil, fmt.Errorf("member %q rejected: invalid address length of %d bytes", n.Name, len(n.Addr))
 	}
 	if err := validateMemberName(n.Name); err != nil {
-		return nil, fmt.Errorf("member refused: name %w", err)
+		return nil, fmt.Errorf("member rejected: name %w", err)
 	}
 	tags := decodeTags(n.Meta)
 	return &candidate{
@@ -229,17 +229,17 @@ func (a *admission) checkBelongsInPool(c *candidate) error {
 	wanName := c.role == api.RoleServer && strings.HasSuffix(strings.ToLower(c.name), "."+strings.ToLower(c.datacenter))
 	switch {
 	case a.kind == WAN && !wanName && c.datacenter != "":
-		return fmt.Errorf("member %q at %s refused: it is in the LAN pool of datacenter %q, and the WAN pool is for servers: "+
-			"join the WAN port of a server there (`ports.serf_wan`, by default %d)", c.name, c.addr, c.datacenter, DefaultWANPort)
+		return fmt.Errorf("member %q at %s rejected: it is in the LAN pool of datacenter %q, not the WAN pool; join the WAN "+
+			"port of a server in that datacenter (`ports.serf_wan`, default %d)", c.name, c.addr, c.datacenter, DefaultWANPort)
 	case a.kind == LAN && wanName && port == a.otherPort:
-		return fmt.Errorf("member %q at %s refused: it is in the WAN pool: "+
-			"join the LAN port of an agent (`ports.serf_lan`, by default %d), or join with -wan", c.name, c.addr, DefaultLANPort)
+		return fmt.Errorf("member %q at %s rejected: it is in the WAN pool; join an agent's LAN port (`ports.serf_lan`, "+
+			"default %d), or join with -wan", c.name, c.addr, DefaultLANPort)
 	case a.kind == LAN && c.datacenter != a.datacenter:
-		return fmt.Errorf("member %q refused: its datacenter is %q, this agent's is %q: "+
-			"the LAN pool holds the agents of one datacenter (correct `datacenter`, or join with -wan)",
+		return fmt.Errorf("member %q rejected: it is in datacenter %q, but this agent is in %q; a LAN pool cannot span "+
+			"datacenters, so fix `datacenter` or join with -wan",
 			c.name, c.datacenter, a.datacenter)
 	case a.kind == WAN && c.datacenter == "":
-		return fmt.Errorf("member %q refused: it has no datacenter", c.name)
+		return fmt.Errorf("member %q rejected: missing datacenter", c.name)
 	}
 	return nil
 }
@@ -254,8 +254,7 @@ func (a *admission) rejectEarlyInboundJoinLocked(members ...*candidate) error {
 	}
 	for _, c := range members {
 		if c.cluster != "" && !strings.EqualFold(c.name, a.name) {
-			return fmt.Errorf("member %q at %s refused for now: "+
-				"this agent first joins the addresses in its configuration", c.name, c.addr)
+			return fmt.Errorf("member %q at %s temporarily rejected: this agent must join its configured addresses first", c.name, c.addr)
 		}
 	}
 	return nil
@@ -318,10 +317,10 @@ func (a *admission) blockForeignClusterLocked(members []*candidate) error {
 	if a.joining != "" {
 		a.rejection = joinRejection{cluster: foreign.cluster}
 	}
-	return fmt.Errorf("member %q at %s refused: it is in cluster %s, this agent in cluster %s: two clusters do not merge "+
-		"(check the address; a server whose own cluster has no data gives it up and joins automatically within seconds; "+
-		"to move an agent with data, export its keys, stop it, empty its data_dir, "+
-		"and start it with the other cluster's retry_join)",
+	return fmt.Errorf("member %q at %s rejected: it is in cluster %s, but this agent is in cluster %s, and clusters cannot be "+
+		"merged. Check the address. A server whose cluster has no data switches clusters automatically within "+
+		"seconds. To move an agent that has data, export its KV data, stop it, empty its data_dir, and start it "+
+		"with retry_join set to the other cluster",
 		foreign.name, foreign.addr, shortClusterID(foreign.cluster), shortClusterID(ours))
 }
 
@@ -373,9 +372,9 @@ func (a *admission) rejectDuplicateDatacenterLocked(members []*candidate) error 
 			taken = taken || r.alive && r.addr != c.addr && r.addr != a.self && differs(r.datacenter, r.cluster)
 		}
 		if taken {
-			return fmt.Errorf("member %q at %s refused: there are two datacenters with the name %q, its cluster %s and another one: "+
-				"datacenters in one WAN pool need different names (export the keys of one, stop its agents, empty their data_dir, "+
-				"and start them with another `datacenter`)", c.name, c.addr, c.datacenter, shortClusterID(c.cluster))
+			return fmt.Errorf("member %q at %s rejected: datacenter name %q is used by both its cluster (%s) and another "+
+				"cluster. Each federated datacenter needs a unique name. To rename one, export its KV data, stop its "+
+				"agents, empty their data_dir, and start them with a different `datacenter`", c.name, c.addr, c.datacenter, shortClusterID(c.cluster))
 		}
 	}
 	return nil
@@ -503,8 +502,7 @@ func (a *admission) checkSelfConflictLocked(alive, dead []*candidate) error {
 	for _, c := range dead {
 		if a.joining != "" && strings.EqualFold(c.name, a.name) && c.addr != a.self && c.id != a.id {
 			a.rejection = joinRejection{holder: c.addr, dead: true}
-			return fmt.Errorf("the name %q belonged to the agent at %s until it failed, "+
-				"and is reserved for %s in case that agent returns",
+			return fmt.Errorf("node name %q belongs to the failed agent at %s and is reserved for %s in case that agent recovers",
 				a.name, c.addr, takeoverDelay)
 		}
 	}
@@ -530,7 +528,7 @@ func (a *admission) admitUnlessDuplicateLocked(c *candidate) error {
 	sameName := strings.EqualFold(c.name, a.name)
 	switch {
 	case c.addr == a.self && !sameName && a.cluster != "" && c.cluster != "" && c.cluster != a.cluster:
-		return fmt.Errorf("member %q at %s refused: this agent has replaced it, and is in another cluster", c.name, c.addr)
+		return fmt.Errorf("member %q at %s rejected: this agent has taken over its address and is in a different cluster", c.name, c.addr)
 	case a.self == "" || c.addr == a.self:
 		return nil // this agent, perhaps in its state before a restart
 	case sameName:
@@ -539,7 +537,7 @@ func (a *admission) admitUnlessDuplicateLocked(c *candidate) error {
 		return a.rejectLocalIDConflictLocked(c)
 	}
 	if owner, ok := a.byID[c.id]; ok && c.id != "" && owner != c.lowercaseName() && a.byName[owner].addr != c.addr {
-		return fmt.Errorf("member %q at %s refused: it has the node id %s of %q: %s",
+		return fmt.Errorf("member %q at %s rejected: node ID %s is already used by %q: %s",
 			c.name, c.addr, c.id, a.byName[owner].name, duplicateIDHint)
 	}
 	r, ok := a.byName[c.lowercaseName()]
@@ -550,8 +548,7 @@ func (a *admission) admitUnlessDuplicateLocked(c *candidate) error {
 		a.conflicts.record(conflict)
 		return conflict
 	case r.id != c.id && r.id != "" && r.rival != c.id && time.Since(r.since) < takeoverDelay:
-		return fmt.Errorf("member %q at %s refused for now: "+
-			"the agent of that name at %s failed less than %s ago and may return",
+		return fmt.Errorf("member %q at %s temporarily rejected: an agent with the same name at %s failed less than %s ago and may recover",
 			c.name, c.addr, r.addr, takeoverDelay)
 	}
 	a.filter.Unblock(c.addr)
@@ -563,12 +560,11 @@ func (a *admission) rejectLocalIDConflictLocked(c *candidate) error {
 	if a.joining != "" {
 		a.rejection = joinRejection{duplicateID: true}
 	}
-	return fmt.Errorf("member %q at %s refused: it has this agent's node id %s: %s", c.name, c.addr, c.id, duplicateIDHint)
+	return fmt.Errorf("member %q at %s rejected: node ID %s is already used by this agent: %s", c.name, c.addr, c.id, duplicateIDHint)
 }
 
 // duplicateIDHint is the advice for two agents with the same node ID.
-const duplicateIDHint = "one of the two runs on a copy of the other's data_dir: " +
-	"stop the copy, empty its whole data_dir, and restart it"
+const duplicateIDHint = "one agent's data_dir was cloned from the other; stop the clone, empty its entire data_dir, and restart it"
 
 // joinRejection is the reason why a join failed because of this agent's name, node id or cluster.
 type joinRejection struct {

@@ -70,10 +70,10 @@ func TestTheFirstAgentKeepsItsName(t *testing.T) {
 		second func(c *gossip.Config)
 		says   string
 	}{
-		{"the same name", func(*gossip.Config) {}, "set another node_name on one of them"},
-		{"another letter case", func(c *gossip.Config) { c.NodeName = "WEB01" }, "set another node_name on one of them"},
-		{"the second is a server", func(c *gossip.Config) { c.Identity.Server, c.Identity.RPCPort = true, 8300 }, "set another node_name on one of them"},
-		{"a copied data directory", func(c *gossip.Config) { c.Identity.ID = "00000000-0000-0000-0000-000000000005" }, "empty its whole data_dir"},
+		{"the same name", func(*gossip.Config) {}, "change node_name on one of them"},
+		{"another letter case", func(c *gossip.Config) { c.NodeName = "WEB01" }, "change node_name on one of them"},
+		{"the second is a server", func(c *gossip.Config) { c.Identity.Server, c.Identity.RPCPort = true, 8300 }, "change node_name on one of them"},
+		{"a copied data directory", func(c *gossip.Config) { c.Identity.ID = "00000000-0000-0000-0000-000000000005" }, "empty its entire data_dir"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			withTestNetwork(t, func(t *testing.T, l *testNetwork) {
@@ -96,7 +96,7 @@ func TestTheFirstAgentKeepsItsName(t *testing.T) {
 					if len(conflicts) != 1 || conflicts[0].Holder != "127.0.0.5:8301" || conflicts[0].Rejected != "127.0.0.6:8301" {
 						t.Errorf("%s reports %+v", a.LocalMember().Addr, conflicts)
 					}
-					if got := strings.Count(a.log.String(), "two agents claim one name"); got != 1 || !a.log.contains(c.says) {
+					if got := strings.Count(a.log.String(), "node name conflict"); got != 1 || !a.log.contains(c.says) {
 						t.Errorf("%s logged it %d times, want once with %q:\n%s", a.LocalMember().Addr, got, c.says, a.log)
 					}
 				}
@@ -187,7 +187,7 @@ func TestTwoClustersDoNotMerge(t *testing.T) {
 				agents[4].mustJoin(agents[3])
 				time.Sleep(time.Second)
 				_, err := agents[c.from].Join(t.Context(), []string{fmt.Sprintf("127.0.0.%d", c.to)})
-				if err == nil || !strings.Contains(err.Error(), "in cluster 22222222, this agent in cluster 11111111") {
+				if err == nil || !strings.Contains(err.Error(), "in cluster 22222222, but this agent is in cluster 11111111") {
 					t.Errorf("the join fails with %v", err)
 				}
 				if failed, ok := errors.AsType[*gossip.JoinError](err); !ok || failed.Failures[0].Cluster != blue {

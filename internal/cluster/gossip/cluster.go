@@ -26,7 +26,7 @@ func (c *clusterTagPublisher) run(ctx context.Context) {
 		_, changed := c.members.changes.Watch()
 		cluster := c.admission.confirmedClusterID()
 		if err := c.tags.mergeAndPublish(map[string]string{tagCluster: cluster}); err != nil {
-			c.log.Debug("could not publish the cluster of this agent yet; will retry", logging.KeyError, err)
+			c.log.Debug("failed to publish the cluster ID, will retry", logging.KeyError, err)
 		}
 		if cluster != "" {
 			if last != "" && cluster != last {

@@ -174,7 +174,7 @@ func (c Config) Validate() error {
 		return failure.New(failure.Invalid, "datacenter: must not be empty")
 	}
 	if c.Kind == WAN && !c.Identity.Server {
-		return failure.New(failure.Invalid, "the WAN pool is for servers")
+		return failure.New(failure.Invalid, "only servers can join the WAN pool")
 	}
 	for _, a := range []struct{ key, addr string }{{"bind_addr", c.BindAddr}, {"advertise_addr", c.AdvertiseAddr}} {
 		if a.addr != "" && net.ParseIP(a.addr) == nil {
@@ -264,9 +264,9 @@ func validateMemberName(name string) error {
 	case name == "":
 		return fmt.Errorf("must not be empty")
 	case len(name) > maxNameBytes:
-		return fmt.Errorf("%d bytes are too long: at most %d", len(name), maxNameBytes)
+		return fmt.Errorf("is too long (%d bytes, limit %d)", len(name), maxNameBytes)
 	case !utf8.ValidString(name):
-		return fmt.Errorf("%q is not UTF-8", name)
+		return fmt.Errorf("%q is not valid UTF-8", name)
 	}
 	for _, r := range name {
 		if unicode.IsControl(r) {

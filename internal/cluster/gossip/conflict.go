@@ -36,14 +36,12 @@ type NameConflict struct {
 // Error returns the problem and what to do.
 func (c NameConflict) Error() string {
 	if c.SameID {
-		return fmt.Sprintf("the agent at %s is refused: the agent at %s has the same name %q and node id, "+
-			"and is marked as alive: "+
-			"if its address changed, this resolves within seconds; if both are running, one data_dir is a copy: "+
-			"stop the copy, empty its whole data_dir, set another node_name there, and restart it", c.Rejected, c.Holder, c.Name)
+		return fmt.Sprintf("agent at %s rejected: the agent at %s has the same name (%q) and node ID and is marked alive. If "+
+			"the agent's address changed, this resolves within seconds. If both are running, one data_dir was cloned: "+
+			"stop the clone, empty its entire data_dir, give it a different node_name, and restart it", c.Rejected, c.Holder, c.Name)
 	}
-	return fmt.Sprintf("the agent at %s is refused: the name %q belongs to the agent at %s, "+
-		"which is marked as alive: "+
-		"if both are running, set another node_name on one of them and restart it", c.Rejected, c.Name, c.Holder)
+	return fmt.Sprintf("agent at %s rejected: node name %q is already used by the agent at %s, which is marked alive; if both "+
+		"are running, change node_name on one of them and restart it", c.Rejected, c.Name, c.Holder)
 }
 
 // conflictTracker holds the recent name conflicts, and logs each once.
@@ -72,7 +70,7 @@ func (s *conflictTracker) record(c NameConflict) {
 	} else if len(s.all) >= maxConflicts {
 		return
 	} else {
-		s.log.Warn("two agents claim one name", logging.KeyError, c)
+		s.log.Warn("node name conflict", logging.KeyError, c)
 	}
 	s.all[key] = c
 }

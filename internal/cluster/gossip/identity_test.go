@@ -141,13 +141,13 @@ func TestConfigIsChecked(t *testing.T) {
 		{"no name", func(c *gossip.Config) { c.NodeName = "" }, "node_name: must not be empty"},
 		{"a name with a line break", func(c *gossip.Config) { c.NodeName = "a\nleave" }, "control character"},
 		{"a name too long", func(c *gossip.Config) { c.NodeName = strings.Repeat("x", 256) }, "at most 255"},
-		{"a name that is not UTF-8", func(c *gossip.Config) { c.NodeName = "\xff" }, "not UTF-8"},
+		{"a name that is not UTF-8", func(c *gossip.Config) { c.NodeName = "\xff" }, "not valid UTF-8"},
 		{"no datacenter", func(c *gossip.Config) { c.Identity.Datacenter = "" }, "datacenter"},
 		{"a bind address that is a name", func(c *gossip.Config) { c.BindAddr = "host" }, "bind_addr"},
 		{"an advertise address that is a name", func(c *gossip.Config) { c.AdvertiseAddr = "host" }, "advertise_addr"},
 		{"a port out of range", func(c *gossip.Config) { c.BindPort = 70000 }, "ports.serf_lan"},
 		{"no probes", func(c *gossip.Config) { c.Timing.ProbeInterval = 0 }, "gossip_lan.probe_interval"},
-		{"a key that is not base64", func(c *gossip.Config) { c.EncryptKey = "***" }, "not base64"},
+		{"a key that is not base64", func(c *gossip.Config) { c.EncryptKey = "***" }, "not valid base64"},
 		{"a key of a wrong size", func(c *gossip.Config) { c.EncryptKey = "YWJj" }, "Invalid key: key size must be 16, 24 or 32 bytes"},
 	} {
 		t.Run(c.name, func(t *testing.T) {

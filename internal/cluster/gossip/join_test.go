@@ -31,14 +31,14 @@ func TestJoinAddresses(t *testing.T) {
 		{"a name", []string{"servers.example"}, 2, ""},
 		{"a name with a port", []string{"servers.example:8301"}, 2, ""},
 		{"its own address and another", []string{"127.0.0.9", "127.0.0.1"}, 1, ""},
-		{"its own address alone", []string{"127.0.0.9"}, 0, "every address is this agent itself"},
-		{"nobody there", []string{"127.0.0.66"}, 0, "1 error occurred:\n\t* Failed to join 127.0.0.66:8301: dial tcp 127.0.0.66:8301: connect: connection refused (no agent is listening there)\n\n"},
+		{"its own address alone", []string{"127.0.0.9"}, 0, "all addresses point to this agent"},
+		{"nobody there", []string{"127.0.0.66"}, 0, "1 error occurred:\n\t* Failed to join 127.0.0.66:8301: dial tcp 127.0.0.66:8301: connect: connection refused (no agent is listening at that address)\n\n"},
 		{"one of two there", []string{"127.0.0.66", "127.0.0.1"}, 1, ""},
 		{"an unknown name", []string{"nobody.example"}, 0, "Failed to join nobody.example: resolve name: no such host"},
 		{"two failures", []string{"nobody.example", "127.0.0.66"}, 0, "2 errors occurred:\n\t* "},
-		{"not an address", []string{"http://a"}, 0, "write host or host:port"},
+		{"not an address", []string{"http://a"}, 0, "use host or host:port"},
 		{"a bad port", []string{"127.0.0.1:99999"}, 0, "the port must be between 1 and 65535"},
-		{"empty", []string{""}, 0, "write host or host:port"},
+		{"empty", []string{""}, 0, "use host or host:port"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			withTestNetwork(t, func(t *testing.T, l *testNetwork) {
@@ -161,7 +161,7 @@ func TestRetryJoinReportsItsBackoff(t *testing.T) {
 		if wait := time.Until(p.NextTry); wait > 38*time.Second {
 			t.Errorf("the pause grew to %s", wait)
 		}
-		for _, text := range []string{"address=127.0.0.2:8301", "connection refused", "attempt=3", "next_try_in="} {
+		for _, text := range []string{"address=127.0.0.2:8301", "connection refused", "attempt=3", "retry_in="} {
 			if !a.log.contains(text) {
 				t.Errorf("no %q in the log:\n%s", text, a.log)
 			}
@@ -264,7 +264,7 @@ func TestManyAddresses(t *testing.T) {
 		if len(p.Failures) != 1000 {
 			t.Errorf("%d addresses were tried, want 1000", len(p.Failures))
 		}
-		if got := a.log.String(); strings.Count(got, "address not joined") != 10 || !strings.Contains(got, "count=990") || !strings.Contains(got, "found=20000") {
+		if got := a.log.String(); strings.Count(got, "failed to join address") != 10 || !strings.Contains(got, "count=990") || !strings.Contains(got, "found=20000") {
 			t.Errorf("want ten addresses, the count of the others, and that there are too many, in the log:\n%.2000s", got)
 		}
 		if text := (&gossip.JoinError{Failures: p.Failures}).Error(); !strings.HasPrefix(text, "1000 errors occurred:") || strings.Count(text, "Failed to join") != 10 || !strings.Contains(text, "and 990 more") {

@@ -37,7 +37,7 @@ type JoinError struct {
 // Error implements error.
 func (e *JoinError) Error() string {
 	if len(e.Failures) == 0 {
-		return "Failed to join: every address is this agent itself"
+		return "Failed to join: all addresses point to this agent"
 	}
 	var b strings.Builder
 	word := "errors"
@@ -70,9 +70,9 @@ func formatTruncatedList(texts []string, separator string) string {
 // logJoinFailures logs at most maxListedAddrs failures, each with the attributes attrs.
 func logJoinFailures(log *slog.Logger, failures []AddressError, attrs ...any) {
 	for _, f := range failures[:min(maxListedAddrs, len(failures))] {
-		log.Warn("address not joined", append([]any{logging.KeyAddress, f.Addr, logging.KeyError, f.Err}, attrs...)...)
+		log.Warn("failed to join address", append([]any{logging.KeyAddress, f.Addr, logging.KeyError, f.Err}, attrs...)...)
 	}
 	if more := len(failures) - maxListedAddrs; more > 0 {
-		log.Warn("more addresses not joined", append([]any{"count", more}, attrs...)...)
+		log.Warn("failed to join additional addresses", append([]any{"count", more}, attrs...)...)
 	}
 }

@@ -92,10 +92,10 @@ type MemberKeys struct {
 
 // Problems of members.
 const (
-	problemNoResponse = "it did not answer"
-	problemFailed     = "it is failed"
+	problemNoResponse = "no response"
+	problemFailed     = "member has failed"
 	// problemRejected precedes the member's message.
-	problemRejected = "it refused: "
+	problemRejected = "request rejected: "
 )
 
 // keyAttempts is how often an unresponsive member is queried. Requests and responses are UDP packets, which can be
@@ -181,7 +181,7 @@ func (k *keyringClient) queryMissingMemberKeys(ctx context.Context, s *serf.Serf
 	}
 	resp, err := s.Query(keyring.ListQuery, keyring.EncodeListRequest(), params)
 	if err != nil {
-		return fmt.Errorf("query the members' keys: %w", err)
+		return fmt.Errorf("query member keyrings: %w", err)
 	}
 	defer resp.Close()
 	timeout := time.NewTimer(params.Timeout)
@@ -210,7 +210,7 @@ func decodeMemberKeys(payload []byte) MemberKeys {
 	k := MemberKeys{Keys: a.Keys, Primary: a.Primary}
 	switch {
 	case err != nil:
-		k.Problem = fmt.Sprintf("its response cannot be decoded: %v", err)
+		k.Problem = fmt.Sprintf("cannot decode response: %v", err)
 	case !a.OK:
 		k.Problem = problemRejected + a.Message
 	}

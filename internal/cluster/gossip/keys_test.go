@@ -34,12 +34,12 @@ func TestGossipKeys(t *testing.T) {
 	}{
 		{"the same key", redKey, redKey, false, true, "", ""},
 		{"no key", "", "", false, true, "", ""},
-		{"another key", redKey, blueKey, false, false, "it has another gossip key: compare `encrypt`",
-			"encrypted with a key this agent does not have"},
-		{"a key missing here", redKey, "", false, false, "it has a gossip key and this agent has none: set `encrypt` here",
-			"it is not encrypted, but this agent has a gossip key"},
-		{"a key missing there", "", redKey, false, false, "this agent has a gossip key and that one has none: set `encrypt` there",
-			"it is encrypted, but this agent has no gossip key"},
+		{"another key", redKey, blueKey, false, false, "the remote agent uses a different gossip encryption key; compare `encrypt`",
+			"encrypted with an unknown key"},
+		{"a key missing here", redKey, "", false, false, "the remote agent uses gossip encryption; set `encrypt` on this agent",
+			"message is not encrypted, but this agent uses gossip encryption"},
+		{"a key missing there", "", redKey, false, false, "the remote agent does not use gossip encryption; set `encrypt` on that agent",
+			"message is encrypted, but this agent has no gossip encryption key"},
 		{"rolling it out", redKey, "", true, true, "", ""},
 	} {
 		t.Run(c.name, func(t *testing.T) {
@@ -87,11 +87,11 @@ func TestKeyringFile(t *testing.T) {
 		log, fail string
 	}{
 		{"made from the key", "", redKey, false, true, []string{redKey}, "", ""},
-		{"wins over the key", `["` + blueKey + `"]`, redKey, false, true, []string{blueKey}, "the keyring file contains other keys", ""},
+		{"wins over the key", `["` + blueKey + `"]`, redKey, false, true, []string{blueKey}, "the keyring file contains different keys", ""},
 		{"disabled", "", redKey, true, true, nil, "", ""},
 		{"disabled and ignored", `["` + blueKey + `"]`, "", true, false, []string{blueKey}, "", ""},
 		{"none", "", "", false, false, nil, "", ""},
-		{"damaged", `["`, redKey, false, false, nil, "", "is damaged"},
+		{"damaged", `["`, redKey, false, false, nil, "", "is corrupt"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			dir := t.TempDir()
@@ -233,10 +233,10 @@ func TestMemberKeys(t *testing.T) {
 		}
 		expect("all alive", both(1, ""), both(2, ""), both(3, ""))
 		l.net.Cut("127.0.0.3", "127.0.0.2")
-		expect("one is heard through others only", both(1, ""), both(2, ""), both(3, "it did not answer"))
+		expect("one is heard through others only", both(1, ""), both(2, ""), both(3, "no response"))
 		c.kill()
 		waitForStatuses(t, 30*time.Second, "node-1=alive node-2=alive node-3=failed", a, b)
-		expect("one is dead", both(1, ""), both(2, ""), both(3, "it is failed"))
+		expect("one is dead", both(1, ""), both(2, ""), both(3, "member has failed"))
 		if err := a.ForceLeave(t.Context(), "node-3", false); err != nil {
 			t.Fatal(err)
 		}
@@ -260,7 +260,7 @@ func TestNormalizeKey(t *testing.T) {
 		{redKey, ""},
 		{"YWJj", "Invalid key: key size must be 16, 24 or 32 bytes"},
 		{"", "Invalid key: key size must be 16, 24 or 32 bytes"},
-		{"not base64!", "the gossip key is not base64 (generate one with `ctl keygen`)"},
+		{"not base64!", "gossip encryption key is not valid base64; run `ctl keygen` to generate one"},
 	} {
 		got, err := gossip.NormalizeKey(c.key)
 		if errText(err) != c.want || c.want == "" && got != c.key || err != nil && !failure.Is(err, failure.Invalid) {

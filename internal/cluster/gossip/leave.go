@@ -96,7 +96,7 @@ func (p *Pool) ForceLeave(ctx context.Context, name string, prune bool) error {
 			continue
 		}
 		if prune && (m.Status == serf.StatusAlive || m.Status == serf.StatusLeaving) {
-			p.log.Warn("the member is not removed because it is alive; stop it first", logging.KeyNode, name)
+			p.log.Warn("cannot remove a member that is still alive; stop it first", logging.KeyNode, name)
 			prune = false
 		}
 		if prune {

@@ -173,7 +173,7 @@ func TestAFailedAgentComesBack(t *testing.T) {
 		{"new address, just after it failed", 8 * time.Second, "127.0.0.33", "", 15 * time.Second, "127.0.0.33", ""},
 		{"new address, before it was missed", 500 * time.Millisecond, "127.0.0.33", "", 10 * time.Second, "127.0.0.33", ""},
 		{"reinstalled at a new address", 3 * time.Minute, "127.0.0.33", "f", 5 * time.Second, "127.0.0.33", ""},
-		{"another node takes the name of one that just failed", 8 * time.Second, "127.0.0.33", "f", 90 * time.Second, "127.0.0.33", "refused for now"},
+		{"another node takes the name of one that just failed", 8 * time.Second, "127.0.0.33", "f", 90 * time.Second, "127.0.0.33", "temporarily rejected"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			withTestNetwork(t, func(t *testing.T, l *testNetwork) {
@@ -254,13 +254,13 @@ func TestMembersOfAnotherDatacenterAreRejected(t *testing.T) {
 		conf.Identity.Datacenter = "dc2"
 		b := l.startAgent(conf)
 		n, err := b.Join(t.Context(), []string{"127.0.0.1"})
-		if n != 0 || err == nil || !strings.Contains(err.Error(), `its datacenter is "dc1", this agent's is "dc2"`) {
+		if n != 0 || err == nil || !strings.Contains(err.Error(), `it is in datacenter "dc1", but this agent is in "dc2"`) {
 			t.Fatalf("got %d, %v", n, err)
 		}
 		time.Sleep(time.Minute)
 		waitForStatuses(t, 0, "node-1=alive", a)
 		waitForStatuses(t, 0, "node-2=alive", b)
-		if !a.log.contains("the LAN pool holds the agents of one datacenter") {
+		if !a.log.contains("a LAN pool cannot span datacenters") {
 			t.Errorf("no refusal in the log of the joined agent:\n%s", a.log)
 		}
 	})
@@ -284,7 +284,7 @@ func TestMembersOfAnotherClusterAreRejected(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		assertJoinRejected(t, b, api.RejectedOtherCluster, "two clusters do not merge")
+		assertJoinRejected(t, b, api.RejectedOtherCluster, "clusters cannot be merged")
 		c.mustJoin(a) // an agent without a cluster may join any
 		waitForStatuses(t, 5*time.Second, "node-1=alive node-3=alive", a, c)
 	})
@@ -297,7 +297,7 @@ func TestTwoAgentsWithOneNodeID(t *testing.T) {
 		waitForStatuses(t, 5*time.Second, "node-1=alive node-2=alive", a, b)
 		conf.Identity.ID = l.clientConfig(2).Identity.ID
 		c := l.startAgent(conf)
-		assertJoinRejected(t, c, api.RejectedCopiedData, "empty its whole data_dir")
+		assertJoinRejected(t, c, api.RejectedCopiedData, "empty its entire data_dir")
 		waitForStatuses(t, 0, "node-1=alive node-2=alive", a, b)
 	})
 }
@@ -350,7 +350,7 @@ func TestWANPool(t *testing.T) {
 			t.Error("a client joined the WAN pool")
 		}
 		time.Sleep(time.Second)
-		if !a.log.contains("the WAN pool is for servers") {
+		if !a.log.contains("not the WAN pool; join the WAN port of a server") {
 			t.Errorf("the client is not in the log:\n%s", a.log)
 		}
 		waitForStatuses(t, 0, "node-1.dc_1=alive node-2.dc2=alive", a, b)
@@ -414,9 +414,9 @@ func TestWrongWANJoins(t *testing.T) {
 		}{
 			{"the LAN port of another datacenter", wan1, "127.0.0.2:8301", "it is in the LAN pool of datacenter \"dc2\""},
 			{"the own LAN port", wan1, "127.0.0.1:8301", "it is in the LAN pool of datacenter \"dc1\""},
-			{"the WAN port of a neighbour", neighbor, "127.0.0.1:8302", "it is in the WAN pool: join the LAN port"},
-			{"a datacenter with the same name", same, "127.0.0.1", "there are two datacenters with the name \"dc1\""},
-			{"a third datacenter with the name of the second", other, "127.0.0.1", "there are two datacenters with the name \"dc2\""},
+			{"the WAN port of a neighbour", neighbor, "127.0.0.1:8302", "it is in the WAN pool; join an agent's LAN port"},
+			{"a datacenter with the same name", same, "127.0.0.1", "datacenter name \"dc1\" is used by both"},
+			{"a third datacenter with the name of the second", other, "127.0.0.1", "datacenter name \"dc2\" is used by both"},
 		} {
 			if _, err := c.from.Join(t.Context(), []string{c.to}); !strings.Contains(errText(err), c.text) {
 				t.Errorf("%s: got %q, want %q", c.name, errText(err), c.text)
@@ -553,6 +553,6 @@ func TestANameStaysWithAnAgentThatHasJustFailed(t *testing.T) {
 		b.kill()
 		waitForStatuses(t, time.Minute, "node-1=alive node-2=failed", a)
 		conf.NodeName = "node-2"
-		assertJoinRejected(t, l.startAgent(conf), api.RejectedNameReserved, "in case that agent returns")
+		assertJoinRejected(t, l.startAgent(conf), api.RejectedNameReserved, "in case that agent recovers")
 	})
 }

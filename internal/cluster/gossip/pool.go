@@ -194,8 +194,7 @@ func (p *Pool) startSerf(c *serf.Config) (*serf.Serf, error) {
 	}
 	// Admission or AllowedCIDRs rejected this agent. The log has the reason.
 	return nil, errors.Join(failure.Newf(failure.Invalid,
-		"start %s gossip: this agent's own address or tags are not allowed in the pool "+
-			"(is its address within `serf_%s_allowed_cidrs`?)", p.cfg.Kind, p.cfg.Kind), s.Shutdown())
+		"start %s gossip: this agent's address or tags are not allowed in the pool; check that its address is within `serf_%s_allowed_cidrs`", p.cfg.Kind, p.cfg.Kind), s.Shutdown())
 }
 
 func (p *Pool) serfConfig() *serf.Config {

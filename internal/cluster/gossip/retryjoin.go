@@ -97,7 +97,7 @@ func (p JoinProgress) String() string {
 		if p.Attempts == 0 {
 			return "joining the " + p.Pool.String() + " pool"
 		}
-		return fmt.Sprintf("joining the %s pool: attempt %d reached none of %s", p.Pool, p.Attempts, p.formatFailedAddrs())
+		return fmt.Sprintf("joining the %s pool: attempt %d could not reach %s", p.Pool, p.Attempts, p.formatFailedAddrs())
 	case JoinAlone:
 		return fmt.Sprintf("waiting for other agents in the %s pool (attempt %d)", p.Pool, p.Attempts)
 	case JoinDone:
@@ -197,7 +197,7 @@ func (r *RetryJoin) joinWithBackoff(ctx context.Context, rejoin bool) error {
 	for _, s := range r.cfg.Sources {
 		names = append(names, s.Name)
 	}
-	r.log.Info("joining pool", "pool", r.pool.Kind().String(), "addresses", formatTruncatedList(names, ","))
+	r.log.Info("joining gossip pool", "pool", r.pool.Kind().String(), "addresses", formatTruncatedList(names, ","))
 	r.publishProgress(JoinProgress{State: JoinTrying})
 	start, delay := time.Now(), min(firstRetry, r.cfg.Interval)
 	for attempt := 1; ; attempt++ {
@@ -209,14 +209,13 @@ func (r *RetryJoin) joinWithBackoff(ctx context.Context, rejoin bool) error {
 		}
 		if report.joined > 0 {
 			r.publishProgress(JoinProgress{State: JoinDone, Attempts: attempt})
-			r.log.Info("joined pool", "pool", r.pool.Kind().String(), "attempt", attempt,
+			r.log.Info("joined gossip pool", "pool", r.pool.Kind().String(), "attempt", attempt,
 				"members", r.pool.Size())
 			return nil
 		}
 		if !rejoin && r.isRetryMaxExceeded(start, report) {
 			r.publishProgress(JoinProgress{State: JoinGaveUp, Attempts: attempt, Failures: report.failures})
-			return failure.Newf(failure.Unavailable, "retry_max exceeded: none of the retry_join addresses could be "+
-				"joined in %s: %w", time.Since(start).Round(time.Second), &JoinError{Failures: report.failures})
+			return failure.Newf(failure.Unavailable, "retry_max exceeded: failed to join any retry_join address within %s: %w", time.Since(start).Round(time.Second), &JoinError{Failures: report.failures})
 		}
 		wait := addJitter(delay)
 		delay = min(2*delay, r.maxBackoff(report, time.Since(start)))
@@ -353,12 +352,12 @@ func (r *RetryJoin) reportFailedAttempt(attempt int, report joinReport, wait tim
 		if attempt == 1 {
 			level = slog.LevelInfo
 		}
-		r.log.Log(context.Background(), level, "no other agent to join yet: every address is that of this agent",
-			"attempt", attempt, "next_try_in", next)
+		r.log.Log(context.Background(), level, "no other agents to join yet, all addresses point to this agent",
+			"attempt", attempt, "retry_in", next)
 		return
 	}
 	logJoinFailures(r.log, report.failures, "attempt", attempt)
-	r.log.Warn("no agent joined; will retry", "pool", r.pool.Kind().String(), "attempt", attempt, "next_try_in", next)
+	r.log.Warn("failed to join any agent, will retry", "pool", r.pool.Kind().String(), "attempt", attempt, "retry_in", next)
 }
 
 func (r *RetryJoin) publishProgress(p JoinProgress) {

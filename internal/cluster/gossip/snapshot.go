@@ -26,7 +26,7 @@ func (c Config) secureAndReadSnapshot() (previousMemberAddrs []string, err error
 		return nil, fmt.Errorf("create gossip directory: %w", err)
 	}
 	if err := os.Chmod(dir, 0o700); err != nil {
-		return nil, fmt.Errorf("protect gossip directory: %w", err)
+		return nil, fmt.Errorf("set permissions on gossip directory: %w", err)
 	}
 	f, err := os.OpenFile(file, os.O_RDONLY|os.O_CREATE, 0o600)
 	if err != nil {
@@ -34,7 +34,7 @@ func (c Config) secureAndReadSnapshot() (previousMemberAddrs []string, err error
 	}
 	defer func() { err = errors.Join(err, f.Close()) }()
 	if err := os.Chmod(file, 0o600); err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return nil, fmt.Errorf("protect gossip snapshot: %w", err)
+		return nil, fmt.Errorf("set permissions on gossip snapshot: %w", err)
 	}
 	alive := parseAliveMemberAddrs(f, c.RejoinAfterLeave)
 	delete(alive, c.memberName())

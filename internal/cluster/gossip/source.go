@@ -39,7 +39,7 @@ func discoverJoinAddrs(ctx context.Context, log *slog.Logger, sources []Source) 
 			failures = append(failures, AddressError{Addr: s.Name, Err: errs[i]})
 		}
 		if n := len(each[i]); n > maxAddrsPerSource {
-			log.Warn("too many addresses, trying some of them", "source", s.Name, "found", n, "tried", maxAddrsPerSource)
+			log.Warn("discovered too many addresses, trying a random sample", "source", s.Name, "found", n, "tried", maxAddrsPerSource)
 			each[i] = sampleAddrs(each[i], maxAddrsPerSource)
 		}
 	}

@@ -98,7 +98,7 @@ func Open(dir, node string, configured bool) (*Store, error) {
 		b, err := durable.Read(s.path())
 		if err == nil {
 			if err := json.Unmarshal(b, &id); err != nil || id.Server == "" {
-				return nil, &durable.CorruptionError{Path: s.path(), Reason: "does not decode", Err: err}
+				return nil, &durable.CorruptionError{Path: s.path(), Reason: "cannot decode file", Err: err}
 			}
 			s.current.Set(id)
 			return s, nil
@@ -160,7 +160,7 @@ func (s *Store) Join(cluster string, strict bool) error {
 func (s *Store) persistClusterLocked(cluster string, strict bool, recovery Recovery) error {
 	id := s.current.Get()
 	if id.Cluster != "" && id.Cluster != cluster {
-		return failure.Newf(failure.Conflict, "this server belongs to cluster %s and cannot join cluster %s: %s",
+		return failure.Newf(failure.Conflict, "this server belongs to cluster %s and cannot join cluster %s; %s",
 			ShortClusterID(id.Cluster), ShortClusterID(cluster), moveClusterHint)
 	}
 	next := Identity{Server: id.Server, Cluster: cluster, Strict: id.Strict || strict, Peers: id.Peers, Recovery: recovery}
@@ -178,7 +178,7 @@ func (s *Store) BeginCluster(cluster string) error {
 	defer s.mu.Unlock()
 	id := s.current.Get()
 	if id.Cluster != "" && !id.Founding {
-		return failure.Newf(failure.Conflict, "this server belongs to cluster %s and cannot create another: %s", ShortClusterID(id.Cluster), moveClusterHint)
+		return failure.Newf(failure.Conflict, "this server belongs to cluster %s and cannot bootstrap a new one; %s", ShortClusterID(id.Cluster), moveClusterHint)
 	}
 	return s.save(Identity{Server: id.Server, Cluster: cluster, Strict: cluster != "", ByLog: cluster == "", Founding: true})
 }
@@ -225,7 +225,7 @@ func (s *Store) ReserveForCluster(cluster string, d time.Duration) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if id := s.current.Get(); id.Cluster != "" && id.Cluster != cluster {
-		return failure.Newf(failure.Conflict, "it belongs to cluster %s", ShortClusterID(id.Cluster))
+		return failure.Newf(failure.Conflict, "already a member of cluster %s", ShortClusterID(id.Cluster))
 	}
 	if err := s.checkNotReservedElsewhereLocked(cluster); err != nil {
 		return err
@@ -236,12 +236,12 @@ func (s *Store) ReserveForCluster(cluster string, d time.Duration) error {
 
 func (s *Store) checkNotReservedElsewhereLocked(cluster string) error {
 	if s.reservedFor != "" && s.reservedFor != cluster && time.Now().Before(s.reservedUntil) {
-		return failure.Newf(failure.Conflict, "it has promised to join the new cluster %s", ShortClusterID(s.reservedFor))
+		return failure.Newf(failure.Conflict, "already agreed to join the new cluster %s", ShortClusterID(s.reservedFor))
 	}
 	return nil
 }
 
-const moveClusterHint = "to move a server to another cluster, stop it, move its data_dir away and restart it"
+const moveClusterHint = "to move a server to another cluster, stop it, move its data_dir aside, and restart it"
 
 // separator separates a node id from the suffix that distinguishes its logs.
 const separator = ":"
@@ -285,7 +285,7 @@ func (p Peer) CheckDatacenter(localDC string, isRaft bool) error {
 	case !strings.EqualFold(p.Datacenter, localDC):
 		return failure.Newf(failure.Conflict, "this server is in datacenter %q, not %q", localDC, p.Datacenter)
 	case isRaft:
-		return failure.New(failure.Conflict, "Raft messages come from another datacenter")
+		return failure.New(failure.Conflict, "Raft messages from another datacenter are not allowed")
 	}
 	return nil
 }
@@ -297,12 +297,12 @@ func (id Identity) CheckPeer(p Peer, isRaft bool) error {
 	case p.Want != "" && p.Want != id.Server:
 		return failure.Newf(failure.Conflict, "this is server %s, not %s", id.Server, p.Want)
 	case p.Cluster != "" && id.Cluster != "" && p.Cluster != id.Cluster:
-		return failure.Newf(failure.Conflict, "this server belongs to cluster %s, the other side to cluster %s: %s",
+		return failure.Newf(failure.Conflict, "this server belongs to cluster %s, but the peer belongs to cluster %s; %s",
 			ShortClusterID(id.Cluster), ShortClusterID(p.Cluster), moveClusterHint)
 	case isRaft && p.Server == "":
-		return failure.New(failure.Conflict, "the sender of Raft messages did not send its server id")
+		return failure.New(failure.Conflict, "Raft peer did not send its server ID")
 	case isRaft && id.Strict && p.Cluster == "":
-		return failure.Newf(failure.Conflict, "server %s belongs to no cluster yet and sends Raft messages", p.Server)
+		return failure.Newf(failure.Conflict, "server %s sent Raft messages but is not a member of any cluster yet", p.Server)
 	}
 	return nil
 }
@@ -347,9 +347,10 @@ func (s *Store) AdmitLegacyPeer(isRaft bool) error {
 	id := s.current.Get()
 	switch {
 	case id.Strict:
-		return failure.Newf(failure.Conflict, "it does not identify itself, as all servers of cluster %s do: upgrade it", ShortClusterID(id.Cluster))
+		return failure.Newf(failure.Conflict, "the peer did not identify itself, which cluster %s requires; upgrade the peer", ShortClusterID(id.Cluster))
 	case isRaft && id.Recovery != Recovery{}:
-		return failure.New(failure.Conflict, "its version does not support raft/peers.json, from which this cluster was recovered: upgrade it")
+		return failure.New(failure.Conflict, "this cluster was recovered from raft/peers.json, which the peer's version does "+
+			"not support; upgrade the peer")
 	case isRaft && id.Cluster == "" && !id.ByLog:
 		id.ByLog = true
 		return s.save(id)
@@ -373,7 +374,7 @@ func (s *Store) CopyToDir(dir string) error {
 // String returns the identity for logs.
 func (id Identity) String() string {
 	if id.Cluster == "" {
-		return fmt.Sprintf("server %s without a cluster", id.Server)
+		return fmt.Sprintf("server %s (no cluster)", id.Server)
 	}
-	return fmt.Sprintf("server %s of cluster %s", id.Server, id.Cluster)
+	return fmt.Sprintf("server %s in cluster %s", id.Server, id.Cluster)
 }

@@ -45,14 +45,14 @@ func (s *Store) checkRecoveryOrSupersedeLocked(p Peer) error {
 	case p.Recovery == id.Recovery:
 		return nil
 	case p.Recovery.Generation < id.Recovery.Generation && !id.Recovery.includesServer(p.Server):
-		return failure.Newf(failure.Conflict, "raft/peers.json has removed server %s from the cluster", p.Server)
+		return failure.Newf(failure.Conflict, "server %s was removed from the cluster by raft/peers.json", p.Server)
 	case p.Recovery.Generation > id.Recovery.Generation && !p.Recovery.includesServer(id.Server):
 		// Only a leader sends Raft messages to a server that is not in the file, so the recovery has succeeded.
 		if p.Cluster == id.Cluster {
 			s.supersede()
 		}
-		return failure.Newf(failure.Conflict, "raft/peers.json has removed server %s from the cluster", id.Server)
+		return failure.Newf(failure.Conflict, "server %s was removed from the cluster by raft/peers.json", id.Server)
 	default:
-		return failure.Newf(failure.Conflict, "servers %s and %s were not recovered from the same file: %s", id.Server, p.Server, advice)
+		return failure.Newf(failure.Conflict, "servers %s and %s were not recovered from the same file; %s", id.Server, p.Server, advice)
 	}
 }

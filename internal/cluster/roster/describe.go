@@ -114,7 +114,7 @@ func describeLegacyServer(addr string, proof LegacyProof, previous gossip.Member
 		}
 	}
 	if bestScore == 0 {
-		return nil, errors.New("it runs an older version, and no gossip member matches it")
+		return nil, errors.New("server runs an older version and does not match any gossip member")
 	}
 	if best.Status == gossip.StatusFailed {
 		best.Status = gossip.StatusAlive
@@ -127,9 +127,9 @@ func (r *Roster) validateDescribedServer(addr string, t *target, d *description)
 	s, ok := gossip.ServerFromMember(d.toMember())
 	switch {
 	case !ok || s.Datacenter != r.cfg.Datacenter:
-		return s, fmt.Errorf("it is not a server of datacenter %q", r.cfg.Datacenter)
+		return s, fmt.Errorf("not a server in datacenter %q", r.cfg.Datacenter)
 	case s.Addr != addr:
-		return s, fmt.Errorf("server %s responds there, but advertises the address %s", s.Name, s.Addr)
+		return s, fmt.Errorf("server %s responded at this address but advertises %s", s.Name, s.Addr)
 	}
 	rejoins := t.server.Status == gossip.StatusLeft && s.Status != gossip.StatusLeft
 	if (t.responds || t.disputed || t.awaited) && t.server.RaftID == s.RaftID && !rejoins {
@@ -145,7 +145,7 @@ func (r *Roster) validateDescribedServer(addr string, t *target, d *description)
 			return s, nil
 		}
 	}
-	return s, fmt.Errorf("server %s responds there, but has not joined the gossip pool", s.Name)
+	return s, fmt.Errorf("server %s responded at this address but has not joined the gossip pool", s.Name)
 }
 
 func isAliveOrLeaving(s gossip.Status) bool {

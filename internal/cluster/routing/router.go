@@ -248,7 +248,7 @@ func (r *Router) shuffleServers() {
 		r.sortRemoteServersByDistance(t)
 		return true
 	})
-	r.log.Debug("server list shuffled")
+	r.log.Debug("shuffled server list")
 }
 
 func shuffledAliveFirst(servers []gossip.Server) []gossip.Server {

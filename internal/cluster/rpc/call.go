@@ -35,7 +35,7 @@ func Call[Req, Resp any, PReq interface {
 	codec.Message
 }](ctx context.Context, p *Pool, addr string, m Method[Req, Resp], req *Req) (*Resp, error) {
 	if size := PReq(req).Msgsize(); size > p.cfg.MaxRequestBytes {
-		return nil, failure.Newf(failure.TooLarge, "%s: a request of %d bytes is above the limit of %d", m.Name, size, p.cfg.MaxRequestBytes)
+		return nil, failure.Newf(failure.TooLarge, "%s: request of %d bytes exceeds the limit of %d", m.Name, size, p.cfg.MaxRequestBytes)
 	}
 	resp := new(Resp)
 	if err := p.invoke(ctx, callInfo{name: m.Name, addr: addr, write: m.Write, waits: m.Waits}, PReq(req), PResp(resp)); err != nil {

@@ -259,7 +259,7 @@ func (s *Server) serveCallStream(r Registration, stream grpc.ServerStream) error
 	case err := <-done:
 		return err
 	default:
-		return toGRPCStatus(failure.Newf(failure.Unavailable, "%s: the server is stopping", r.name))
+		return toGRPCStatus(failure.Newf(failure.Unavailable, "%s: server is shutting down", r.name))
 	}
 }
 

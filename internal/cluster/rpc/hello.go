@@ -63,13 +63,13 @@ type RejectedError struct {
 }
 
 // Error implements error.
-func (e *RejectedError) Error() string { return e.Addr + " refused the connection: " + e.Reason }
+func (e *RejectedError) Error() string { return e.Addr + " rejected the connection: " + e.Reason }
 
 // noHelloError is the error for a connection that was closed before the response to its hello.
 type noHelloError struct{ err error }
 
 func (e *noHelloError) Error() string {
-	return fmt.Sprintf("connection closed before the other side identified itself: %v", e.err)
+	return fmt.Sprintf("connection closed before the peer identified itself: %v", e.err)
 }
 func (e *noHelloError) Unwrap() error { return e.err }
 
@@ -166,7 +166,7 @@ func writeLengthPrefixedJSON(w io.Writer, prefix []byte, v any) error {
 		return err
 	}
 	if len(b) > maxHelloBytes {
-		return failure.Newf(failure.Internal, "hello of %d bytes", len(b))
+		return failure.Newf(failure.Internal, "hello message is too large (%d bytes)", len(b))
 	}
 	_, err = w.Write(append(binary.BigEndian.AppendUint16(prefix, uint16(len(b))), b...))
 	return err
@@ -180,7 +180,7 @@ func readLengthPrefixedJSON(r io.Reader, v any) error {
 	}
 	n := binary.BigEndian.Uint16(size[:])
 	if n > maxHelloBytes {
-		return fmt.Errorf("%d bytes are too long", n)
+		return fmt.Errorf("message is too large (%d bytes)", n)
 	}
 	b := make([]byte, n)
 	if _, err := io.ReadFull(r, b); err != nil {

@@ -82,7 +82,7 @@ func (r Registration) methodDesc(s *Server) grpc.MethodDesc {
 			err = dec(req)
 			conn.releaseStreamSlot() // an agent may have any number of blocking queries; the HTTP API limits them
 			if err != nil {
-				return nil, toGRPCStatus(failure.Newf(failure.BadRequest, "decode request of %s: %w", r.name, err))
+				return nil, toGRPCStatus(failure.Newf(failure.BadRequest, "decode %s request: %w", r.name, err))
 			}
 			return s.runHandler(ctx, r, req.Message)
 		},

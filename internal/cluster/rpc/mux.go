@@ -193,7 +193,7 @@ func (m *Mux) acceptLoop(ctx context.Context, classifying *sync.WaitGroup) error
 			// The process may have no free file descriptors until other connections are
 			// closed.
 			delay = min(max(2*delay, 5*time.Millisecond), time.Second)
-			m.log.Warn("accept failed, pausing", "error", err, "pause", delay)
+			m.log.Warn("failed to accept connection, will retry", "error", err, "retry_in", delay)
 			backoff.Sleep(ctx, delay)
 			continue
 		}
@@ -208,7 +208,7 @@ func (m *Mux) limitAndDispatchConn(ctx context.Context, c net.Conn, classifying 
 	release, ok := m.limiter.Acquire(c.RemoteAddr())
 	if !ok {
 		m.cfg.Metrics.Rejected.Inc()
-		m.log.Warn("connection refused: too many from this address", "from", c.RemoteAddr().String(), "limit", m.limiter.Limit())
+		m.log.Warn("rejected RPC connection: too many connections from this address", "from", c.RemoteAddr().String(), "limit", m.limiter.Limit())
 		c.Close()
 		return
 	}
@@ -280,10 +280,10 @@ func (r *rejection) Unwrap() error { return r.err }
 
 func (m *Mux) logRejectedConn(c net.Conn, err error) {
 	if r, ok := errors.AsType[*rejection](err); ok {
-		m.cfg.Security.FailureLog().LogAddr("a connection to the cluster port was refused", c.RemoteAddr(), r.err)
+		m.cfg.Security.FailureLog().LogAddr("rejected RPC connection", c.RemoteAddr(), r.err)
 		return
 	}
-	m.log.Debug("connection closed before its protocol was known", "from", c.RemoteAddr().String(), "error", err)
+	m.log.Debug("connection closed before its protocol was detected", "from", c.RemoteAddr().String(), "error", err)
 }
 
 // handshakeAndRoute determines the protocol of c by its first byte, with TLS by the first byte inside it. It
@@ -304,7 +304,8 @@ func (m *Mux) handshakeAndRoute(ctx context.Context, c net.Conn) (*connQueue, ne
 		return to, conn, c.SetDeadline(time.Time{})
 	}
 	if protocolNames[first] != "" && m.cfg.Security.RequiresTLS() {
-		return nil, nil, &rejection{fmt.Errorf("it uses %s without TLS, which tls.internal_rpc.verify_incoming requires: set verify_outgoing there", protocolNames[first])}
+		return nil, nil, &rejection{fmt.Errorf("peer sent %s traffic without TLS, but tls.internal_rpc.verify_incoming "+
+			"requires TLS; set verify_outgoing on the peer", protocolNames[first])}
 	}
 	to, conn, err := m.admitPeerAndRoute(c, first, m.cfg.Security.Peer(nil), "")
 	if err != nil {
@@ -313,7 +314,7 @@ func (m *Mux) handshakeAndRoute(ctx context.Context, c net.Conn) (*connQueue, ne
 	return to, conn, c.SetDeadline(time.Time{})
 }
 
-var protocolNames = map[byte]string{firstByteRaft: "Raft", firstByteGRPC: "RPC", firstByteHello: "to agents"}
+var protocolNames = map[byte]string{firstByteRaft: "Raft", firstByteGRPC: "RPC", firstByteHello: "agent-to-agent"}
 
 // admitPeerAndRoute determines the identity of the other side of c, whose first byte was read, and the
 // protocol. announced is the protocol of the TLS handshake (ALPN), or "" without TLS.
@@ -330,7 +331,7 @@ func (m *Mux) admitPeerAndRoute(c net.Conn, firstByte byte, peer tlsconf.Peer, a
 			to = m.reverse
 		}
 		if to == nil {
-			return nil, nil, fmt.Errorf("hello for the unknown protocol 0x%02x", h.Speaks)
+			return nil, nil, fmt.Errorf("hello message specifies unknown protocol 0x%02x", h.Speaks)
 		}
 		if h.Datacenter != "" && peer.Server {
 			peer.Server, peer.RemoteServer = false, true
@@ -367,9 +368,9 @@ func checkProtocolAllowed(protocol byte, alpnProtocol string, peer tlsconf.Peer)
 	raft := protocol == firstByteRaft
 	switch {
 	case alpnProtocol != "" && raft != (alpnProtocol == tlsconf.ProtocolRaft):
-		return failure.Newf(failure.Conflict, "it announced %s but uses another protocol", alpnProtocol)
+		return failure.Newf(failure.Conflict, "peer negotiated %s but used a different protocol", alpnProtocol)
 	case raft && !peer.Server:
-		return failure.New(failure.Conflict, "it has no server certificate; only servers take part in Raft")
+		return failure.New(failure.Conflict, "peer did not present a server certificate, which Raft connections require")
 	}
 	return nil
 }
@@ -397,7 +398,8 @@ func readFirstByte(c net.Conn) (byte, error) {
 func (m *Mux) handshakeTLSAndRoute(ctx context.Context, c net.Conn) (*connQueue, net.Conn, error) {
 	conf := m.cfg.Security.IncomingConfig()
 	if conf == nil {
-		return nil, nil, &rejection{errors.New("it uses TLS, but this server has no certificate: set tls.internal_rpc.cert_file and key_file here, or disable verify_outgoing on that agent")}
+		return nil, nil, &rejection{errors.New("peer uses TLS, but this server has no certificate; set " +
+			"tls.internal_rpc.cert_file and key_file on this server, or disable verify_outgoing on the peer")}
 	}
 	conn := tls.Server(c, conf)
 	if err := conn.HandshakeContext(ctx); err != nil {
@@ -409,7 +411,7 @@ func (m *Mux) handshakeTLSAndRoute(ctx context.Context, c net.Conn) (*connQueue,
 	case tlsconf.ProtocolSign:
 		return m.sign, &peerConn{Conn: conn}, nil
 	default:
-		return nil, nil, &rejection{errors.New("it uses TLS, but none of the protocols of agents (ALPN)")}
+		return nil, nil, &rejection{errors.New("peer uses TLS but did not negotiate a supported ALPN protocol")}
 	}
 	first, err := readFirstByte(conn)
 	if err != nil {

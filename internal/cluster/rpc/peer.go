@@ -95,22 +95,22 @@ func HostOf(ctx context.Context) string {
 func (s *Server) authorizeAndCountStream(ctx context.Context, r Registration) (*meteredConn, error) {
 	p, ok := peer.FromContext(ctx)
 	if !ok {
-		return nil, toGRPCStatus(failure.Newf(failure.Internal, "%s: the caller is unknown", r.name))
+		return nil, toGRPCStatus(failure.Newf(failure.Internal, "%s: unknown caller", r.name))
 	}
 	info, _ := p.AuthInfo.(peerInfo) // the zero value is not a server
 	var err error
 	switch {
 	case r.callers != Agents && !info.Server:
-		name := "a caller without a certificate"
+		name := "no certificate"
 		if info.Name != "" {
 			name = "a certificate for " + info.Name
 		}
 		s.denials.Do(func() {
-			s.log.Warn("refused a request that only servers may send", "method", r.name, "peer", p.Addr.String(), "certificate", name)
+			s.log.Warn("denied a server-only RPC request", "method", r.name, "peer", p.Addr.String(), "certificate", name)
 		})
-		err = failure.Newf(failure.PermissionDenied, "%s: only servers may send this request, the caller is %s", r.name, name)
+		err = failure.Newf(failure.PermissionDenied, "%s: only servers can send this request, but the caller presented %s", r.name, name)
 	case !info.conn.acquireStreamSlot():
-		err = failure.Newf(failure.RateLimited, "%s: this host has too many open streams at the server (limit %d)", r.name, maxHostStreams)
+		err = failure.Newf(failure.RateLimited, "%s: too many open streams from this host (limit %d)", r.name, maxHostStreams)
 	default:
 		return info.conn, nil
 	}

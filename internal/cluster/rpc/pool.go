@@ -234,7 +234,7 @@ func (p *Pool) getOrCreateConns(addr string) (*serverConns, error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.closed {
-		return nil, failure.New(failure.Unavailable, "call "+addr+": this agent is shutting down")
+		return nil, failure.New(failure.Unavailable, "RPC to "+addr+": this agent is shutting down")
 	}
 	if s := p.servers[addr]; s != nil {
 		return s, nil

@@ -31,7 +31,7 @@ const (
 	maxPoolBytes     = 16 << 20
 )
 
-var errHostBytes = errors.New("the host has too many bytes of requests in flight")
+var errHostBytes = errors.New("too many request bytes in flight from this host")
 
 // hostQuota is what the connections of one host share.
 type hostQuota struct {

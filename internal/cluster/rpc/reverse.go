@@ -55,7 +55,7 @@ func ServeReverse(ctx context.Context, p *Pool, addr string, self Node, cfg Serv
 		return err
 	}
 	if err := s.Run(ctx, func() {}); err != nil {
-		return failure.Newf(failure.Unavailable, "the connection to %s ended", addr)
+		return failure.Newf(failure.Unavailable, "connection to %s was closed", addr)
 	}
 	return nil
 }
@@ -132,11 +132,11 @@ const reissueAdvice = "reissue it with `ctl init -renew DIR` or `ctl tls cert cr
 func checkReverseHello(h hello, cert tlsconf.Peer) error {
 	switch {
 	case h.Datacenter != "":
-		return failure.New(failure.Conflict, "agents of other datacenters cannot answer calls here")
+		return failure.New(failure.Conflict, "agents in other datacenters cannot open reverse connections")
 	case cert.Node != "" && cert.Node != strings.ToLower(h.Name):
-		return failure.Newf(failure.Conflict, "the certificate is for node %q, not %.200q: %s", cert.Node, h.Name, reissueAdvice)
+		return failure.Newf(failure.Conflict, "the certificate is for node %q, not %.200q; %s", cert.Node, h.Name, reissueAdvice)
 	case cert.Node == "" && !cert.Server:
-		return failure.New(failure.Conflict, "the certificate identifies no node of this datacenter: "+reissueAdvice)
+		return failure.New(failure.Conflict, "the certificate does not identify a node in this datacenter; "+reissueAdvice)
 	}
 	return nil
 }
@@ -166,7 +166,7 @@ func (c *closeNotifyConn) dialOnce(context.Context, string) (net.Conn, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.used {
-		return nil, errors.New("the agent has closed its connection")
+		return nil, errors.New("the agent closed its connection")
 	}
 	c.used = true
 	return c, nil

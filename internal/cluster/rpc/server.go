@@ -173,7 +173,7 @@ func (s *Server) Run(ctx context.Context, ready func()) error {
 	close(s.stopping)
 	s.stopGracefully()
 	if err := <-served; err != nil && !errors.Is(err, grpc.ErrServerStopped) {
-		s.log.Debug("listener ended", "error", err)
+		s.log.Debug("listener stopped", "error", err)
 	}
 	return nil
 }

@@ -68,7 +68,7 @@ func (r Registration) streamDesc(s *Server) grpc.StreamDesc {
 			req := &sizedRequest{Message: r.newRequest()}
 			defer conn.releaseBytes(req)
 			if err := stream.RecvMsg(req); err != nil {
-				return failure.Newf(failure.BadRequest, "decode request of %s: %w", r.name, err)
+				return failure.Newf(failure.BadRequest, "decode %s request: %w", r.name, err)
 			}
 			return r.streamHandler(stream, req.Message)
 		},

@@ -230,7 +230,7 @@ func TestWrongPeersAreRejected(t *testing.T) {
 	port := startPort(t, p.newTLSStore(logger, nil), logger, log)
 	bad := invalidCerts(t, p)
 	why := map[string]string{
-		"expired": "expired", "not yet valid": "not yet valid", "of another authority": "does not trust",
+		"expired": "expired", "not yet valid": "is not valid until", "of another authority": "does not trust",
 		"for another host": "server.dc2.consul, localhost, 127.0.0.1, not for server.dc1.consul", "of a client": "client.dc1.consul", "of the command line": "cli.dc1.consul",
 	}
 	for name, protocol := range map[string]string{"Raft": tlsconf.ProtocolRaft, "RPC": tlsconf.ProtocolRPC} {
@@ -250,33 +250,33 @@ func TestWrongPeersAreRejected(t *testing.T) {
 					if !failure.Is(err, failure.PermissionDenied) {
 						t.Errorf("got %v", err)
 					}
-					log.waitForLine(t, "only servers may send", "127.0.0.1:", cert.Leaf.DNSNames[0])
+					log.waitForLine(t, "denied a server-only RPC request", "127.0.0.1:", cert.Leaf.DNSNames[0])
 					if err := port.tryProtocol(t, name, overTLS(protocol, cert), echo); err != nil {
 						t.Errorf("a method for all agents: %v", err)
 					}
 					return
 				}
-				log.waitForLine(t, "a connection to the cluster port was refused", "peer=127.0.0.1:", why[what])
+				log.waitForLine(t, "rejected RPC connection", "peer=127.0.0.1:", why[what])
 			})
 		}
 		t.Run(name+" without a certificate", func(t *testing.T) {
 			if err := port.tryProtocol(t, name, overTLS(protocol, nil), echo); err == nil {
 				t.Error("the connection was accepted")
 			}
-			log.waitForLine(t, "refused", "peer=127.0.0.1:", "it presents no certificate")
+			log.waitForLine(t, "rejected", "peer=127.0.0.1:", "did not present a certificate")
 		})
 		t.Run(name+" in plain text", func(t *testing.T) {
 			if err := port.tryProtocol(t, name, dialTCP, echo); err == nil {
 				t.Error("the connection was accepted")
 			}
-			log.waitForLine(t, "refused", "peer=127.0.0.1:", "it uses "+name+" without TLS")
+			log.waitForLine(t, "rejected", "peer=127.0.0.1:", "peer sent "+name+" traffic without TLS")
 		})
 		t.Run(name+" announced as the other protocol", func(t *testing.T) {
 			lie := map[string]string{"Raft": tlsconf.ProtocolRPC, "RPC": tlsconf.ProtocolRaft}[name]
 			if err := port.tryProtocol(t, name, overTLS(lie, p.issueKeyPair("s", certgen.Options{Role: certgen.Server})), echo); err == nil {
 				t.Error("the connection was accepted")
 			}
-			log.waitForLine(t, "refused", "announced "+lie)
+			log.waitForLine(t, "rejected", "negotiated "+lie)
 		})
 		t.Run(name+" over TLS without a protocol", func(t *testing.T) {
 			dial := func(ctx context.Context, addr string) (net.Conn, error) {
@@ -285,14 +285,14 @@ func TestWrongPeersAreRejected(t *testing.T) {
 			if err := port.tryProtocol(t, name, dial, echo); err == nil {
 				t.Error("the connection was accepted")
 			}
-			log.waitForLine(t, "refused", "none of the protocols")
+			log.waitForLine(t, "rejected", "did not negotiate a supported ALPN protocol")
 		})
 	}
 	t.Run("signing while it is disabled", func(t *testing.T) {
 		if err := port.tryProtocol(t, "RPC", overTLS(tlsconf.ProtocolSign, nil), echo); err == nil {
 			t.Error("the connection was accepted")
 		}
-		log.waitForLine(t, "refused", "do not use the same protocol")
+		log.waitForLine(t, "rejected", "could not agree on an application protocol")
 	})
 }
 
@@ -323,7 +323,7 @@ func startImpostor(t *testing.T, cert *tls.Certificate, protocol string) string 
 func TestWrongServersAreRejected(t *testing.T) {
 	p := newPKI(t)
 	why := map[string]string{
-		"expired": "expired on", "not yet valid": "not yet valid", "of another authority": "does not trust",
+		"expired": "expired on", "not yet valid": "is not valid until", "of another authority": "does not trust",
 		"for another host": "not for server.dc1.consul", "of a client": "not for server.dc1.consul", "of the command line": "not for server.dc1.consul",
 	}
 	log, logger := newLogLines()
@@ -336,12 +336,12 @@ func TestWrongServersAreRejected(t *testing.T) {
 				if err == nil || !strings.Contains(err.Error(), addr) || !strings.Contains(err.Error(), why[what]) {
 					t.Errorf("got %v", err)
 				}
-				log.waitForLine(t, "could not open a TLS connection to a server", "peer="+addr, why[what])
+				log.waitForLine(t, "failed to open TLS connection to server", "peer="+addr, why[what])
 			})
 		}
 		t.Run(name+" to a port of another program", func(t *testing.T) {
 			addr := startImpostor(t, p.issueKeyPair("web", certgen.Options{Role: certgen.Server}), "h2")
-			if _, err := s.Dialer(protocol, dialTCP)(t.Context(), addr); err == nil || !strings.Contains(err.Error(), "do not use the same protocol") {
+			if _, err := s.Dialer(protocol, dialTCP)(t.Context(), addr); err == nil || !strings.Contains(err.Error(), "could not agree on an application protocol") {
 				t.Errorf("got %v", err)
 			}
 		})
@@ -349,10 +349,10 @@ func TestWrongServersAreRejected(t *testing.T) {
 			theirs, theirLogger := newLogLines()
 			plainPort := startPort(t, nil, theirLogger, theirs)
 			err := plainPort.tryProtocol(t, name, s.Dialer(protocol, dialTCP), echo)
-			if err == nil || !strings.Contains(err.Error(), "it may not use TLS on this port") {
+			if err == nil || !strings.Contains(err.Error(), "or not using TLS on this port") {
 				t.Errorf("got %v", err)
 			}
-			theirs.waitForLine(t, "refused", "peer=127.0.0.1:", "it uses TLS, but this server has no certificate")
+			theirs.waitForLine(t, "rejected", "peer=127.0.0.1:", "peer uses TLS, but this server has no certificate")
 		})
 	}
 }
@@ -392,7 +392,7 @@ func TestRejectedAgentLogsTheReason(t *testing.T) {
 		if err := port.tryProtocol(t, name, bare.Dialer(protocol, dialTCP), echo); err == nil {
 			t.Errorf("the connection for %s was accepted", name)
 		}
-		log.waitForLine(t, "a server refused this agent", "peer="+port.addr, "it requires a certificate from this agent")
+		log.waitForLine(t, "server rejected this agent", "peer="+port.addr, "the remote side requires a client certificate")
 	}
 }
 
@@ -407,7 +407,7 @@ func TestPlainTextToAPortWithTLS(t *testing.T) {
 	})
 	for name, protocol := range map[string]string{"Raft": tlsconf.ProtocolRaft, "RPC": tlsconf.ProtocolRPC} {
 		err := port.tryProtocol(t, name, plain.Dialer(protocol, dialTCP), echo)
-		if err == nil || !strings.Contains(err.Error(), "it may require TLS, which this agent does not use (tls.internal_rpc.verify_outgoing)") {
+		if err == nil || !strings.Contains(err.Error(), "it may require TLS, which is not enabled on this agent (see tls.internal_rpc.verify_outgoing)") {
 			t.Errorf("%s: %v", name, err)
 		}
 	}
@@ -427,7 +427,7 @@ func TestTLSHandshakeIsBounded(t *testing.T) {
 		t.Fatal(err)
 	}
 	wantClosedByPeer(t, c)
-	log.waitForLine(t, "refused", "timed out")
+	log.waitForLine(t, "rejected", "timed out")
 }
 
 func TestExplainedErrorsKeepTheirCause(t *testing.T) {

@@ -161,7 +161,7 @@ func (s *Scheduler) runSchedule(ctx context.Context, settings Settings, cluster 
 			s.status.Update(func(status Status) Status { status.Err = nil; return status })
 		} else {
 			delay = retry.Next()
-			s.Logger.Warn("could not save a snapshot; will retry", "place", r.Storage.String(), logging.KeyError, err, "pause", delay)
+			s.Logger.Warn("failed to save snapshot, will retry", "location", r.Storage.String(), logging.KeyError, err, "retry_in", delay)
 			s.status.Update(func(status Status) Status { status.Err, status.Failed = err, time.Now(); return status })
 		}
 		if !backoff.Sleep(ctx, delay) {
@@ -190,8 +190,8 @@ func (r *snapshotJob) saveAndPruneIfDue(ctx context.Context) (time.Duration, err
 	}
 	if others > 0 && !r.foreignLogged {
 		r.foreignLogged = true
-		r.Logger.Warn("found snapshots that another cluster or an older version saved for this datacenter; they are kept until you delete them",
-			"place", r.Storage.String(), "number", others, "cluster", cluster)
+		r.Logger.Warn("found snapshots for this datacenter from another cluster or an older version; they will not be deleted automatically",
+			"location", r.Storage.String(), "count", others, "cluster", cluster)
 	}
 	start := time.Now()
 	if last := newestNonFutureSnapshot(stored, start); !last.Time.IsZero() {
@@ -214,18 +214,18 @@ func (r *snapshotJob) saveAndPruneIfDue(ctx context.Context) (time.Duration, err
 	}
 	saved, ok := findSnapshot(stored, name)
 	if !ok {
-		return 0, fmt.Errorf("%s does not contain %s, which was just stored there", r.Storage, name)
+		return 0, fmt.Errorf("%s does not list the snapshot %s that was just saved", r.Storage, name)
 	}
 	took := time.Since(start)
 	r.status.Update(func(status Status) Status { status.Last, status.Took = saved, took; return status })
-	r.Logger.Info("saved a snapshot", "place", r.Storage.String(), "name", name, "index", index, "bytes", saved.Size, "duration", took)
+	r.Logger.Info("saved snapshot", "location", r.Storage.String(), "name", name, "index", index, "bytes", saved.Size, "duration", took)
 	if cluster == "" {
 		stored = nil // any cluster may have saved them
 	}
 	for _, old := range snapshotsToPrune(stored, saved, r.Retain) {
 		if err := r.Storage.Remove(ctx, old.Name); err != nil {
 			// A bucket may forbid it on purpose, and remove old snapshots itself.
-			r.Logger.Warn("could not remove an old snapshot", "place", r.Storage.String(), "name", old.Name, logging.KeyError, err)
+			r.Logger.Warn("failed to delete old snapshot", "location", r.Storage.String(), "name", old.Name, logging.KeyError, err)
 			break
 		}
 	}
@@ -255,7 +255,7 @@ func (r *snapshotJob) writeVerifiedTempSnapshot(ctx context.Context) (path strin
 	}
 	meta, err := snapshot.Read(f, func(state io.Reader) error { _, err := io.Copy(io.Discard, state); return err })
 	if err != nil {
-		return path, 0, fmt.Errorf("the snapshot is damaged: %w", err)
+		return path, 0, fmt.Errorf("snapshot is corrupt: %w", err)
 	}
 	return path, meta.Index, nil
 }
@@ -276,7 +276,7 @@ func (e contextWriter) Write(b []byte) (int, error) {
 // addDiskFullHint adds advice to a disk-full error.
 func (r *snapshotJob) addDiskFullHint(err error) error {
 	if disk.IsFull(err) {
-		return fmt.Errorf("%w: free space on this disk; the earlier snapshots are kept", err)
+		return fmt.Errorf("%w; free up space on this disk (earlier snapshots were retained)", err)
 	}
 	return err
 }

@@ -34,7 +34,7 @@ func TestIntegrationFullDisk(t *testing.T) {
 	random := make([]byte, 2<<20)
 	_, _ = rand.Read(random) // never fails
 	state.state = string(random)
-	if _, err := r.saveAndPruneIfDue(t.Context()); err == nil || !strings.Contains(err.Error(), "no space left on device: free space on this disk") {
+	if _, err := r.saveAndPruneIfDue(t.Context()); err == nil || !strings.Contains(err.Error(), "no space left on device; free up space on this disk") {
 		t.Errorf("on a full disk: got %v", err)
 	}
 	if got := listFileNames(t, dir); !slices.Equal(got, kept) || len(got) != 1 {

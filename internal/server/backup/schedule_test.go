@@ -198,7 +198,7 @@ func TestCorruptSnapshotIsNotKept(t *testing.T) {
 	state := &fakeSaver{state: strings.Repeat("state ", 1000)}
 	r := &snapshotJob{Scheduler: newScheduler(), cluster: clusterA, Settings: Settings{Interval: time.Hour, Retain: 1, Storage: Directory(dir)}}
 	r.save = func(ctx context.Context, w io.Writer) error { return state.save(ctx, &truncatingWriter{w, 100}) }
-	if _, err := r.saveAndPruneIfDue(t.Context()); err == nil || !strings.HasPrefix(err.Error(), "the snapshot is damaged: ") {
+	if _, err := r.saveAndPruneIfDue(t.Context()); err == nil || !strings.HasPrefix(err.Error(), "snapshot is corrupt: ") {
 		t.Errorf("got %v, want that the snapshot is damaged", err)
 	}
 	if got := listFileNames(t, dir); len(got) > 0 {

@@ -15,7 +15,7 @@ func CASIndex(r *httpapi.Request) (*uint64, error) {
 	}
 	index, err := strconv.ParseUint(r.Query.Get("cas"), 10, 64)
 	if err != nil {
-		return nil, failure.Newf(failure.BadRequest, "the parameter cas must be the ModifyIndex of the object, not %q", r.Query.Get("cas"))
+		return nil, failure.Newf(failure.BadRequest, "invalid cas parameter %q: must be the object's ModifyIndex", r.Query.Get("cas"))
 	}
 	return &index, nil
 }

@@ -193,7 +193,7 @@ func (m *Machine) Restore(rc io.ReadCloser) error {
 func (m *Machine) restoreFrom(r io.Reader) error {
 	head := make([]byte, len(snapshotMagic))
 	if _, err := io.ReadFull(r, head); err != nil || string(head) != snapshotMagic {
-		return failure.Newf(failure.Invalid, "restore: the snapshot does not begin with %q", snapshotMagic)
+		return failure.Newf(failure.Invalid, "restore: the snapshot does not start with %q", snapshotMagic)
 	}
 	applied, err := binary.ReadUvarint(unbufferedByteReader{r})
 	if err != nil {

@@ -84,7 +84,7 @@ func parseFilter(req *httpapi.Request) (func(*Change) bool, error) {
 	}
 	for _, kind := range wanted {
 		if !slices.Contains(kinds, kind) {
-			return nil, failure.Newf(failure.BadRequest, "kind=%s: use %s, or several separated by commas", kind, strings.Join(kinds, ", "))
+			return nil, failure.Newf(failure.BadRequest, "invalid kind=%s: use one or more of %s, separated by commas", kind, strings.Join(kinds, ", "))
 		}
 	}
 	node, service := req.Query.Get("node"), req.Query.Get("service")
@@ -106,5 +106,6 @@ func parseSince(text string, now time.Time) (time.Time, error) {
 	if t, err := time.Parse(time.RFC3339, text); err == nil {
 		return t, nil
 	}
-	return time.Time{}, failure.Newf(failure.BadRequest, "since=%s: use a duration, such as 2h, or a time, such as 2026-01-31T08:00:00Z", text)
+	return time.Time{}, failure.Newf(failure.BadRequest, "invalid since=%s: use a duration such as 2h or a timestamp such as "+
+		"2026-01-31T08:00:00Z", text)
 }

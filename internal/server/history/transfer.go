@@ -136,7 +136,7 @@ func (r *Recorder) backfillFrom(ctx context.Context, addrs []string, from, to ti
 		case errors.Is(err, errShorterHistory):
 			responded = true
 		default:
-			r.cfg.Logger.Debug("could not read the history of another server", logging.KeyAddress, addr, logging.KeyError, err)
+			r.cfg.Logger.Debug("failed to fetch change history from another server", logging.KeyAddress, addr, logging.KeyError, err)
 		}
 	}
 	if from.IsZero() {

@@ -89,7 +89,7 @@ func runWithRetry(ctx context.Context, task Task, log *slog.Logger) {
 		if err == nil || ctx.Err() != nil {
 			return
 		}
-		log.Warn("a duty of the leader failed; will retry", "duty", task.Name, "error", err, "pause", delay)
+		log.Warn("leader task failed, will retry", "task", task.Name, "error", err, "retry_in", delay)
 		if !backoff.Sleep(ctx, delay) {
 			return
 		}

@@ -68,7 +68,7 @@ func (c *Conn) Send(m codec.Message) error {
 		return err
 	}
 	if len(b)-4 > maxMessageBytes {
-		return failure.Newf(failure.TooLarge, "a message of %d bytes to another cluster; the limit is %d", len(b)-4, maxMessageBytes)
+		return failure.Newf(failure.TooLarge, "message to the peer cluster is too large (%d bytes, limit %d)", len(b)-4, maxMessageBytes)
 	}
 	binary.BigEndian.PutUint32(b, uint32(len(b)-4))
 	c.mu.Lock()
@@ -129,7 +129,7 @@ func readFrame(r io.Reader, maxBytes uint32) ([]byte, error) {
 	}
 	n := binary.BigEndian.Uint32(size[:])
 	if n > maxBytes {
-		return nil, failure.Newf(failure.Invalid, "the other cluster sent a message of %d bytes; the limit is %d", n, maxBytes)
+		return nil, failure.Newf(failure.Invalid, "message from the peer cluster is too large (%d bytes, limit %d)", n, maxBytes)
 	}
 	b, err := io.ReadAll(io.LimitReader(r, int64(n)))
 	if err == nil && len(b) < int(n) {
@@ -156,14 +156,14 @@ func Accept(ctx context.Context, raw net.Conn, id *Identity) (*Conn, *Hello, err
 		return nil, nil, err
 	}
 	if conn.ConnectionState().NegotiatedProtocol != Protocol {
-		return nil, nil, failure.New(failure.Invalid, "it uses TLS, but not the protocol of peerings (ALPN)")
+		return nil, nil, failure.New(failure.Invalid, "the client did not negotiate the peering protocol (ALPN)")
 	}
 	c, h := newConn(conn), &Hello{}
 	if err := c.receiveGreeting(h); err != nil {
 		return nil, nil, err
 	}
 	if len(h.From.ServerName) > maxNameBytes || len(h.From.Datacenter) > maxNameBytes {
-		return nil, nil, failure.Newf(failure.Invalid, "the other cluster has a name of more than %d bytes", maxNameBytes)
+		return nil, nil, failure.Newf(failure.Invalid, "the peer cluster's name exceeds %d bytes", maxNameBytes)
 	}
 	return c, h, nil
 }
@@ -224,7 +224,7 @@ func Connect(ctx context.Context, dial Dialer, id *Identity, to Target, h Hello)
 			err = &RejectedError{Reason: w.Refused, Denied: w.Denied, Deleted: w.Ended}
 		case w.Follower:
 			if tried[address] == tries {
-				reasons = append(reasons, fmt.Errorf("%s: it does not lead its cluster", address))
+				reasons = append(reasons, fmt.Errorf("%s: not the leader", address))
 			}
 			if to.Explicit {
 				queue = append(queue, address)
@@ -242,7 +242,7 @@ func Connect(ctx context.Context, dial Dialer, id *Identity, to Target, h Hello)
 	if err := ctx.Err(); err != nil {
 		reasons = append(reasons, err)
 	}
-	return nil, nil, failure.Newf(failure.Unavailable, "no server of the other cluster can be reached: %w", errors.Join(reasons...))
+	return nil, nil, failure.Newf(failure.Unavailable, "cannot reach any server in the peer cluster: %w", errors.Join(reasons...))
 }
 
 // dialAndHandshake connects to one server and exchanges Hello and Welcome.
@@ -279,4 +279,5 @@ func dialAndHandshake(ctx context.Context, dial Dialer, id *Identity, to peering
 	return c, w, nil
 }
 
-var errNotCtl = failure.New(failure.Unsupported, "the server does not know the protocol of ctl's peerings: ctl can be peered only with ctl, not with Consul")
+var errNotCtl = failure.New(failure.Unsupported, "the server does not support the ctl peering protocol; ctl can peer only "+
+	"with other ctl clusters, not with Consul")

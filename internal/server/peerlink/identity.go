@@ -33,7 +33,7 @@ type Identity struct {
 }
 
 // ErrNoCA is the error while the cluster has no CA.
-var ErrNoCA = failure.New(failure.Unavailable, "the certificate authority has no root yet, which peerings need: a new leader is about to create it")
+var ErrNoCA = failure.New(failure.Unavailable, "peering requires a CA root certificate: waiting for the new leader to create it")
 
 // ServerName returns the DNS name in a cluster's server certificates.
 func ServerName(datacenter, trustDomain string) string {
@@ -126,7 +126,7 @@ func randomSerial() uint64 {
 // verifyServerCertChain fails unless the first certificate belongs to a server of the cluster.
 func verifyServerCertChain(certs []*x509.Certificate, cluster peering.Cluster, now time.Time) error {
 	if len(certs) == 0 {
-		return failure.New(failure.PermissionDenied, "it has no certificate")
+		return failure.New(failure.PermissionDenied, "the peer did not present a certificate")
 	}
 	leaf := certs[0]
 	options := x509.VerifyOptions{
@@ -140,7 +140,7 @@ func verifyServerCertChain(certs []*x509.Certificate, cluster peering.Cluster, n
 		options.Intermediates.AddCert(c)
 	}
 	if _, err := leaf.Verify(options); err != nil {
-		return failure.Newf(failure.PermissionDenied, "its certificate does not belong to %s: %w", cluster.ServerName, err)
+		return failure.Newf(failure.PermissionDenied, "the peer's certificate is not valid for %s: %w", cluster.ServerName, err)
 	}
 	// Agents may have any DNS names in their certificates. Only the CA itself signs for servers.
 	if len(leaf.URIs) == 1 {
@@ -149,7 +149,7 @@ func verifyServerCertChain(certs []*x509.Certificate, cluster peering.Cluster, n
 			return nil
 		}
 	}
-	return failure.Newf(failure.PermissionDenied, "its certificate is not that of a server of %s", cluster.ServerName)
+	return failure.Newf(failure.PermissionDenied, "the peer's certificate is not a server certificate for %s", cluster.ServerName)
 }
 
 // skewAdjustedTime returns now, or the nearest time at which the certificate is valid if clock skew may be the reason
@@ -170,14 +170,14 @@ func CheckRoots(roots []string, now time.Time) error {
 	for _, text := range roots {
 		cert, err := issue.ParseCertificate(text)
 		if err != nil {
-			return fmt.Errorf("a root certificate of the other cluster: %w", err)
+			return fmt.Errorf("invalid root certificate from the peer cluster: %w", err)
 		}
 		if cert.NotAfter.After(last) {
 			last = cert.NotAfter
 		}
 	}
 	if now.After(last.Add(maxClockSkew)) {
-		return failure.Newf(failure.Invalid, "the root certificates of the other cluster have expired (%s)", last.UTC().Format(time.RFC3339))
+		return failure.Newf(failure.Invalid, "the peer cluster's root certificates have expired (%s)", last.UTC().Format(time.RFC3339))
 	}
 	return nil
 }

@@ -96,11 +96,11 @@ func TestOnlyServersOfTheOtherClusterAreTrusted(t *testing.T) {
 		{"with a clock that is an hour behind", parseChain(t, own), cluster, now.Add(-time.Hour), ""},
 		{"with a clock that is an hour ahead, at the end of the certificate", parseChain(t, own), cluster, now.Add(73 * time.Hour), ""},
 		{"with an expired certificate", parseChain(t, own), cluster, now.Add(75 * time.Hour), "expired"},
-		{"of a cluster with the same name", parseChain(t, foreign), cluster, now, "does not belong to"},
-		{"of another datacenter", parseChain(t, own), peering.Cluster{ServerName: ServerName("dc2", spiffe.TrustDomainFor(clusterID)), Roots: cluster.Roots}, now, "does not belong to"},
-		{"an agent with the name of the servers", []*x509.Certificate{agent}, cluster, now, "not that of a server"},
-		{"without a certificate", nil, cluster, now, "no certificate"},
-		{"without known roots", parseChain(t, own), peering.Cluster{ServerName: cluster.ServerName}, now, "does not belong to"},
+		{"of a cluster with the same name", parseChain(t, foreign), cluster, now, "is not valid for"},
+		{"of another datacenter", parseChain(t, own), peering.Cluster{ServerName: ServerName("dc2", spiffe.TrustDomainFor(clusterID)), Roots: cluster.Roots}, now, "is not valid for"},
+		{"an agent with the name of the servers", []*x509.Certificate{agent}, cluster, now, "not a server certificate"},
+		{"without a certificate", nil, cluster, now, "did not present a certificate"},
+		{"without known roots", parseChain(t, own), peering.Cluster{ServerName: cluster.ServerName}, now, "is not valid for"},
 	} {
 		err := verifyServerCertChain(c.certs, c.of, c.at)
 		if (err == nil) != (c.want == "") || err != nil && !strings.Contains(err.Error(), c.want) {

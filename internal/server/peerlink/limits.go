@@ -45,7 +45,7 @@ func checkMsgpackLimits(b []byte, elementLimit int) error {
 			remaining -= int64(n)
 		}
 		if remaining < 0 || depth > maxDepth {
-			return failure.Newf(failure.TooLarge, "it has more than %d elements or %d levels", elementLimit, maxDepth)
+			return failure.Newf(failure.TooLarge, "more than %d elements or %d nesting levels", elementLimit, maxDepth)
 		}
 		for i := 0; err == nil && i < values*int(n); i++ {
 			err = walk(depth + 1)
@@ -53,7 +53,7 @@ func checkMsgpackLimits(b []byte, elementLimit int) error {
 		return err
 	}
 	if err := walk(1); err != nil {
-		return failure.Newf(failure.Invalid, "the other cluster sent an invalid message: %w", err)
+		return failure.Newf(failure.Invalid, "the peer cluster sent an invalid message: %w", err)
 	}
 	return nil
 }
@@ -67,10 +67,10 @@ func (m *Message) checkLimits() error {
 		}
 	}
 	if instances > maxInstances {
-		return failure.Newf(failure.Invalid, "the other cluster sent %d instances at once; the limit is %d", instances, maxInstances)
+		return failure.Newf(failure.Invalid, "the peer cluster sent %d instances in one message; the limit is %d", instances, maxInstances)
 	}
 	if m.From != nil && m.From.Msgsize() > 2*maxHelloBytes { // it is written to the log; Msgsize overestimates
-		return failure.New(failure.Invalid, "the description of the other cluster is too large")
+		return failure.New(failure.Invalid, "the peer cluster's metadata is too large")
 	}
 	return nil
 }

@@ -121,7 +121,7 @@ func TestForeignPrimaryIsNotReplicated(t *testing.T) {
 				kept := dc2.dumpSharedState()
 				dc1 = dc1.replaceWithEmptyCluster(c.rebuilt)
 				dc2.wantSuspended(kept)
-				if n := dc2.logged.count("replication is suspended"); n != 1 {
+				if n := dc2.logged.count("suspended replication"); n != 1 {
 					t.Errorf("logged %d times, want once", n)
 				}
 				before := dc1.logEntryCount()
@@ -310,7 +310,7 @@ func TestLocalTokensKeepLinksToDeletedObjects(t *testing.T) {
 
 func TestLargeDeletionsAreLogged(t *testing.T) {
 	withFederation(t, func(t *testing.T, dc1, dc2 *datacenter) {
-		const line = `msg="deleting what the primary datacenter does not have"`
+		const line = `msg="deleting objects that do not exist in the primary datacenter"`
 		empty := storetest.Dump(t, dc1.db)
 		for i := range 13 {
 			dc1.writeSharedState(fmt.Sprint("p", i))
@@ -321,7 +321,7 @@ func TestLargeDeletionsAreLogged(t *testing.T) {
 			t.Error("the deletion of one entry was logged")
 		}
 		dc1.restoreSnapshot(empty)
-		for _, want := range []string{" table=config-entries number=12 ", " table=acl-policies number=13 "} {
+		for _, want := range []string{" table=config-entries count=12 ", " table=acl-policies count=13 "} {
 			if n := dc2.logged.count(line + want); n != 1 {
 				t.Errorf("%s was logged %d times, want once", want, n)
 			}

@@ -24,7 +24,7 @@ func (r *Replicator) sharedStateByName(name string) (*endpoint.Shared, error) {
 			return &r.cfg.Shared[i], nil
 		}
 	}
-	return nil, failure.Newf(failure.NotFound, "datacenter %s does not share %s", r.cfg.Datacenter, name)
+	return nil, failure.Newf(failure.NotFound, "datacenter %s does not replicate %s", r.cfg.Datacenter, name)
 }
 
 // authorizeTableRead returns the shared state that a request names, if its token is allowed to read tables.

@@ -74,7 +74,7 @@ func (r *Replicator) LeaderTasks() (tasks []leader.Task) {
 		return nil
 	}
 	for _, s := range r.cfg.Shared {
-		tasks = append(tasks, leader.Task{Name: "copy of " + s.Name, Run: func(ctx context.Context) error { return r.replicateSharedState(ctx, s) }})
+		tasks = append(tasks, leader.Task{Name: "replication of " + s.Name, Run: func(ctx context.Context) error { return r.replicateSharedState(ctx, s) }})
 	}
 	return tasks
 }
@@ -87,7 +87,8 @@ func (r *Replicator) requirePrimaryDatacenter() error {
 	if !r.isSecondaryDatacenter() {
 		return nil
 	}
-	return failure.Newf(failure.Invalid, "datacenter %s is not the primary one: its primary_datacenter is %s; set the same on all agents of all datacenters", r.cfg.Datacenter, r.cfg.Primary)
+	return failure.Newf(failure.Invalid, "datacenter %s is not the primary datacenter (its primary_datacenter is %s); set the "+
+		"same primary_datacenter on all agents in all datacenters", r.cfg.Datacenter, r.cfg.Primary)
 }
 
 func hashRow(body []byte) []byte {

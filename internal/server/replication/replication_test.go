@@ -405,7 +405,7 @@ func TestPrimaryIsUnreachable(t *testing.T) {
 	withFederation(t, func(t *testing.T, dc1, dc2 *datacenter) {
 		dc1.unreachable.Store(true)
 		time.Sleep(2 * time.Minute)
-		dc2.wantResponse(`PUT acl/policy {"Name":"p"}`, "500 "+failure.TextNoRemoteServer+" (only the primary datacenter dc1 can answer this request)")
+		dc2.wantResponse(`PUT acl/policy {"Name":"p"}`, "500 "+failure.TextNoRemoteServer+" (only the primary datacenter dc1 can serve this request)")
 		dc2.wantResponse("GET acl/policies", "200 [")
 		dc2.wantResponse(`PUT acl/token {"Local":true}`, "200 {")
 		dc2.wantResponse(`PUT acl/token {}`, "500 ")

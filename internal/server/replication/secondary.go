@@ -44,7 +44,7 @@ const (
 
 // replicateSharedState keeps the replica of a resource's shared state up to date until ctx is canceled.
 func (r *Replicator) replicateSharedState(ctx context.Context, s endpoint.Shared) error {
-	log := r.cfg.Logger.With("copy", s.Name, "primary", r.cfg.Primary)
+	log := r.cfg.Logger.With("resource", s.Name, "primary", r.cfg.Primary)
 	c := &replicationTask{Replicator: r, Shared: s, limiter: rate.NewLimiter(maxRoundsPerSecond, maxRoundsPerSecond), retry: backoff.New(minBackoff, maxBackoff)}
 	defer r.cfg.Progress.removeStatus(s.Name)
 	lastSuccess, reported := time.Now(), false
@@ -53,11 +53,11 @@ func (r *Replicator) replicateSharedState(ctx context.Context, s endpoint.Shared
 		switch {
 		case err == nil:
 			if reported {
-				log.Info("the copy of the primary datacenter's state is complete again")
+				log.Info("replication from the primary datacenter recovered")
 			}
 			lastSuccess, reported = time.Now(), false
 		case !reported && time.Since(lastSuccess) > failureLogDelay:
-			log.Warn("could not copy the state of the primary datacenter; will retry, and use the existing copy until then", logging.KeyError, err)
+			log.Warn("failed to replicate from the primary datacenter, will retry; serving the existing replica until then", logging.KeyError, err)
 			reported = true
 		}
 	}
@@ -143,8 +143,8 @@ func (c *replicationTask) warnOnNotableDeletions(t *listedTable, changed []endpo
 		}
 	}
 	if n := len(keys); n >= largeDeletion || n > max(1, len(t.Rows)) || n > 0 && c.since == 0 {
-		c.cfg.Logger.Warn("deleting what the primary datacenter does not have",
-			"table", t.Name, "number", n, "ids", keys[:min(n, maxLoggedKeys)], "primary", c.cfg.Primary)
+		c.cfg.Logger.Warn("deleting objects that do not exist in the primary datacenter",
+			"table", t.Name, "count", n, "ids", keys[:min(n, maxLoggedKeys)], "primary", c.cfg.Primary)
 	}
 }
 
@@ -285,7 +285,7 @@ func (r *Replicator) forwardToPrimary(ctx context.Context, req *httpapi.WireRequ
 		if kind.Retryable() {
 			kind = failure.NoServer // it was retried for long enough
 		}
-		return nil, failure.Newf(kind, "%s (only the primary datacenter %s can answer this request)", bytes.TrimSpace(resp.Body), r.cfg.Primary)
+		return nil, failure.Newf(kind, "%s (only the primary datacenter %s can serve this request)", bytes.TrimSpace(resp.Body), r.cfg.Primary)
 	}
 	var p forwardedResponse
 	if err := codec.Decode(resp.Body, &p); err != nil {

@@ -38,23 +38,23 @@ func ParseIntermediateRequest(text []byte) (crypto.PublicKey, error) {
 // parseAndVerifyCSR parses a signing request in PEM format, and checks its key and its signature.
 func parseAndVerifyCSR(text []byte) (*x509.CertificateRequest, error) {
 	if len(text) > maxRequestBytes {
-		return nil, badRequestf("it has %d bytes, the limit is %d", len(text), maxRequestBytes)
+		return nil, badRequestf("too large (%d bytes, limit %d)", len(text), maxRequestBytes)
 	}
 	block, rest := pem.Decode(text)
 	switch {
 	case block == nil:
-		return nil, badRequestf("it is not in PEM format")
+		return nil, badRequestf("not in PEM format")
 	case block.Type != "CERTIFICATE REQUEST":
-		return nil, badRequestf("it is a PEM block of type %.60q, not CERTIFICATE REQUEST", block.Type)
+		return nil, badRequestf("PEM block type is %.60q, expected CERTIFICATE REQUEST", block.Type)
 	case len(bytes.TrimSpace(rest)) > 0:
-		return nil, badRequestf("there is additional data after it")
+		return nil, badRequestf("unexpected data after the PEM block")
 	}
 	csr, err := x509.ParseCertificateRequest(block.Bytes)
 	if err != nil {
-		return nil, badRequestf("it cannot be parsed: %w", err)
+		return nil, badRequestf("cannot be parsed: %w", err)
 	}
 	if err := csr.CheckSignature(); err != nil {
-		return nil, badRequestf("it is not signed by its own key: %w", err)
+		return nil, badRequestf("not signed by its own key: %w", err)
 	}
 	return csr, checkKeyTypeAndSize(csr.PublicKey)
 }
@@ -65,7 +65,8 @@ func parseAndVerifyCSR(text []byte) (*x509.CertificateRequest, error) {
 // does not allow intermediates.
 func (s *Signer) SignIntermediate(key crypto.PublicKey, datacenter, trustDomain string, serial uint64, now time.Time, ttl time.Duration) (string, error) {
 	if s.cert.MaxPathLen == 0 && s.cert.MaxPathLenZero {
-		return "", failure.New(failure.Invalid, "the root certificate does not allow intermediate certificates (pathlen:0), which other datacenters need: set a RootCert without this limit")
+		return "", failure.New(failure.Invalid, "the root certificate does not allow intermediate certificates (pathlen:0), "+
+			"but secondary datacenters require them; set a RootCert without this constraint")
 	}
 	end, err := s.clampedNotAfter(now, ttl)
 	if err != nil {
@@ -79,7 +80,7 @@ func (s *Signer) SignIntermediate(key crypto.PublicKey, datacenter, trustDomain 
 	template.NotBefore, template.NotAfter = now.Add(-min(maxBackdate, end.Sub(now)/10)), end
 	der, err := x509.CreateCertificate(rand.Reader, template, s.cert, key, s.key)
 	if err != nil {
-		return "", fmt.Errorf("sign the intermediate certificate of %s: %w", datacenter, err)
+		return "", fmt.Errorf("sign the intermediate certificate for %s: %w", datacenter, err)
 	}
 	return ca.EncodeCertificate(der), nil
 }

@@ -78,14 +78,14 @@ func checkKeyTypeAndSize(key crypto.PublicKey) error {
 		case elliptic.P256(), elliptic.P384(), elliptic.P521():
 			return nil
 		}
-		return badRequestf("its key is on the curve %s; allowed are P-256, P-384 and P-521", k.Curve.Params().Name)
+		return badRequestf("unsupported curve %s; use P-256, P-384 or P-521", k.Curve.Params().Name)
 	case *rsa.PublicKey:
 		if n := k.N.BitLen(); n < 2048 || n > 4096 {
-			return badRequestf("its RSA key has %d bits; allowed are 2048 to 4096", n)
+			return badRequestf("unsupported RSA key size of %d bits; use 2048 to 4096 bits", n)
 		}
 		return nil
 	}
-	return badRequestf("its key is neither EC nor RSA")
+	return badRequestf("key type must be EC or RSA")
 }
 
 // parseSANs sets the identity and the other names from the extensions. The library's lists omit
@@ -100,7 +100,7 @@ func (r *Request) parseSANs(csr *x509.CertificateRequest) error {
 				return err
 			}
 		case e.Id.Equal(oidSubjectAltName) && names != nil:
-			return badRequestf("it has two lists of alternative names")
+			return badRequestf("duplicate subject alternative name extension")
 		case e.Id.Equal(oidSubjectAltName):
 			names = e.Value
 		}
@@ -114,11 +114,11 @@ func (r *Request) parseSANs(csr *x509.CertificateRequest) error {
 			r.DNSNames = append(r.DNSNames, string(value))
 		case tagIP:
 			if len(value) != net.IPv4len && len(value) != net.IPv6len {
-				return badRequestf("an address among its names has %d bytes", len(value))
+				return badRequestf("IP SAN has an invalid length of %d bytes", len(value))
 			}
 			r.Addresses = append(r.Addresses, bytes.Clone(value))
 		default:
-			return badRequestf("it has an alternative name of the unsupported kind %d", tag)
+			return badRequestf("unsupported SAN type %d", tag)
 		}
 		return nil
 	})
@@ -126,7 +126,7 @@ func (r *Request) parseSANs(csr *x509.CertificateRequest) error {
 		return err
 	}
 	if len(uris) != 1 {
-		return badRequestf("it has %d URIs among its alternative names; it must have exactly one, the identity", len(uris))
+		return badRequestf("found %d URI SANs, expected exactly one with the identity", len(uris))
 	}
 	if r.Identity, err = spiffe.Parse(uris[0]); err != nil {
 		return err
@@ -141,12 +141,12 @@ func forEachSAN(list []byte, yield func(tag int, value []byte) error) error {
 	var seq asn1.RawValue
 	rest, err := asn1.Unmarshal(list, &seq)
 	if err != nil || len(rest) > 0 || !seq.IsCompound || seq.Tag != asn1.TagSequence || seq.Class != asn1.ClassUniversal {
-		return badRequestf("its alternative names cannot be parsed")
+		return badRequestf("cannot parse the subject alternative names")
 	}
 	for rest := seq.Bytes; len(rest) > 0; {
 		var name asn1.RawValue
 		if rest, err = asn1.Unmarshal(rest, &name); err != nil || name.Class != asn1.ClassContextSpecific {
-			return badRequestf("its alternative names cannot be parsed")
+			return badRequestf("cannot parse the subject alternative names")
 		}
 		if err := yield(name.Tag, name.Bytes); err != nil {
 			return err
@@ -162,10 +162,10 @@ func checkNotCA(basicConstraints []byte) error {
 	}
 	rest, err := asn1.Unmarshal(basicConstraints, &c)
 	if err != nil || len(rest) > 0 {
-		return badRequestf("its basic constraints cannot be parsed")
+		return badRequestf("cannot parse the basic constraints")
 	}
 	if c.IsCA {
-		return badRequestf("it requests an authority (CA:TRUE)")
+		return badRequestf("requests for CA certificates (CA:TRUE) are not allowed")
 	}
 	return nil
 }
@@ -175,19 +175,19 @@ func (r *Request) checkSANs() error {
 	switch r.Identity.Kind {
 	case spiffe.Service:
 		if n := len(r.DNSNames) + len(r.Addresses); n > 0 {
-			return badRequestf("it has %d host names and addresses; a service may have no name besides its identity", n)
+			return badRequestf("found %d DNS or IP SANs, but a service certificate can contain only its identity", n)
 		}
 		return nil
 	case spiffe.Agent:
 	default:
-		return badRequestf("its identity %q is neither a service nor an agent", r.Identity)
+		return badRequestf("identity %q is not a service or an agent", r.Identity)
 	}
 	if n := len(r.DNSNames) + len(r.Addresses); n > maxAgentNames {
-		return badRequestf("it has %d host names and addresses, the limit is %d", n, maxAgentNames)
+		return badRequestf("too many DNS and IP SANs (%d, limit %d)", n, maxAgentNames)
 	}
 	for _, name := range r.DNSNames {
 		if err := tlsissue.ValidateClientHostname(name); err != nil {
-			return badRequestf("among its names: %w", err)
+			return badRequestf("invalid DNS SAN: %w", err)
 		}
 	}
 	return nil

@@ -52,7 +52,7 @@ func NewKey(keyType string, bits int) (crypto.Signer, string, error) {
 	}
 	curve := map[int]elliptic.Curve{224: elliptic.P224(), 256: elliptic.P256(), 384: elliptic.P384(), 521: elliptic.P521()}[bits]
 	if keyType != ca.KeyEC || curve == nil {
-		return nil, "", failure.Newf(failure.Invalid, "a key of type %q cannot have %d bits", keyType, bits)
+		return nil, "", failure.Newf(failure.Invalid, "key type %q does not support %d bits", keyType, bits)
 	}
 	key, err := ecdsa.GenerateKey(curve, rand.Reader)
 	if err != nil {
@@ -90,10 +90,11 @@ func ParseKey(text string) (crypto.Signer, error) {
 	case "PRIVATE KEY":
 		key, err = x509.ParsePKCS8PrivateKey(block.Bytes)
 	default:
-		return nil, failure.Newf(failure.Invalid, "the private key is a PEM block of type %.60q; supported are unencrypted EC, RSA and PKCS #8 keys", block.Type)
+		return nil, failure.Newf(failure.Invalid, "the private key has the unsupported PEM block type %.60q; use an "+
+			"unencrypted EC, RSA or PKCS #8 key", block.Type)
 	}
 	if err != nil {
-		return nil, failure.New(failure.Invalid, "the private key cannot be parsed")
+		return nil, failure.New(failure.Invalid, "cannot parse the private key")
 	}
 	switch k := key.(type) {
 	case *ecdsa.PrivateKey:
@@ -101,7 +102,7 @@ func ParseKey(text string) (crypto.Signer, error) {
 	case *rsa.PrivateKey:
 		return k, nil
 	}
-	return nil, failure.New(failure.Invalid, "the private key is neither EC nor RSA")
+	return nil, failure.New(failure.Invalid, "the private key must be an EC or RSA key")
 }
 
 // ParseCertificate parses one PEM certificate without trailing data. It fails with Invalid.
@@ -153,7 +154,7 @@ func NewRoot(clusterID string, key crypto.Signer, serial uint64, now time.Time, 
 	template.AuthorityKeyId = template.SubjectKeyId
 	der, err := x509.CreateCertificate(rand.Reader, template, template, key.Public(), key)
 	if err != nil {
-		return nil, fmt.Errorf("sign a root: %w", err)
+		return nil, fmt.Errorf("sign the root certificate: %w", err)
 	}
 	cert, err := x509.ParseCertificate(der)
 	if err != nil {
@@ -205,7 +206,7 @@ func ImportRoot(certText, keyText, domain string, now time.Time) (*ca.Root, erro
 	}
 	public, ok := cert.PublicKey.(interface{ Equal(crypto.PublicKey) bool })
 	if ok && !public.Equal(key.Public()) {
-		err = failure.New(failure.Invalid, "it does not match PrivateKey")
+		err = failure.New(failure.Invalid, "certificate does not match PrivateKey")
 	} else if err = validateRootCert(cert, domain); err == nil {
 		err = CheckValidity(cert, now)
 	}
@@ -233,9 +234,9 @@ func ParseRoot(certText, domain string) (*ca.Root, error) {
 func CheckValidity(cert *x509.Certificate, now time.Time) error {
 	switch {
 	case now.Before(cert.NotBefore):
-		return failure.Newf(failure.Invalid, "it is not valid before %s", cert.NotBefore.UTC().Format(time.RFC3339))
+		return failure.Newf(failure.Invalid, "certificate is not valid before %s", cert.NotBefore.UTC().Format(time.RFC3339))
 	case now.After(cert.NotAfter):
-		return failure.Newf(failure.Invalid, "it expired at %s", cert.NotAfter.UTC().Format(time.RFC3339))
+		return failure.Newf(failure.Invalid, "certificate expired at %s", cert.NotAfter.UTC().Format(time.RFC3339))
 	}
 	return nil
 }
@@ -245,19 +246,19 @@ func validateRootCert(cert *x509.Certificate, trustDomain string) error {
 	certDomain, err := TrustDomainOf(cert)
 	switch {
 	case keyType == "":
-		return failure.New(failure.Invalid, "its key is neither EC nor RSA")
+		return failure.New(failure.Invalid, "key type must be EC or RSA")
 	case !cert.BasicConstraintsValid || !cert.IsCA:
-		return failure.New(failure.Invalid, "it is not an authority (CA:TRUE is missing)")
+		return failure.New(failure.Invalid, "not a CA certificate (CA:TRUE is missing)")
 	case cert.KeyUsage&x509.KeyUsageCertSign == 0:
-		return failure.New(failure.Invalid, "its key usage does not allow signing certificates")
+		return failure.New(failure.Invalid, "key usage does not allow signing certificates")
 	case cert.CheckSignatureFrom(cert) != nil:
-		return failure.New(failure.Invalid, "it is not self-signed: it is not a root")
+		return failure.New(failure.Invalid, "not a self-signed root certificate")
 	case len(cert.SubjectKeyId) == 0:
-		return failure.New(failure.Invalid, "it has no subject key identifier")
+		return failure.New(failure.Invalid, "missing subject key identifier")
 	case err != nil:
 		return err
 	case trustDomain != "" && certDomain != "" && certDomain != trustDomain:
-		return failure.Newf(failure.Invalid, "its trust domain is %q, this cluster's is %q", certDomain, trustDomain)
+		return failure.Newf(failure.Invalid, "trust domain %q does not match this cluster's trust domain %q", certDomain, trustDomain)
 	}
 	return nil
 }
@@ -269,7 +270,7 @@ func TrustDomainOf(cert *x509.Certificate) (string, error) {
 	}
 	id, err := spiffe.Parse(cert.URIs[0].String())
 	if err != nil || len(cert.URIs) > 1 || id.Kind != spiffe.TrustDomain {
-		return "", failure.New(failure.Invalid, "it must have exactly one URI, that of a trust domain")
+		return "", failure.New(failure.Invalid, "certificate must have exactly one URI SAN that identifies a trust domain")
 	}
 	return id.TrustDomain, nil
 }
@@ -327,7 +328,7 @@ func (s *Signer) CrossSign(other *ca.Root, serial uint64, now time.Time) (string
 func (s *Signer) clampedNotAfter(now time.Time, ttl time.Duration) (time.Time, error) {
 	end := now.Add(ttl)
 	if IsPremature(s.cert.NotBefore, now) {
-		return end, failure.Newf(failure.Unavailable, "the signing certificate of the CA is not valid before %s: compare the clocks of the servers",
+		return end, failure.Newf(failure.Unavailable, "the CA signing certificate is not valid before %s; check the servers for clock skew",
 			s.cert.NotBefore.UTC().Format(time.RFC3339))
 	}
 	if s.cert.NotAfter.Before(end) {
@@ -338,9 +339,11 @@ func (s *Signer) clampedNotAfter(now time.Time, ttl time.Duration) (time.Time, e
 	}
 	at := s.cert.NotAfter.UTC().Format(time.RFC3339)
 	if s.Root.Signing != "" {
-		return end, failure.Newf(failure.Unavailable, "the intermediate certificate expired at %s: it is renewed as soon as the primary datacenter can be reached", at)
+		return end, failure.Newf(failure.Unavailable, "the intermediate certificate expired at %s and will be renewed when "+
+			"the primary datacenter is reachable", at)
 	}
-	return end, failure.Newf(failure.Unavailable, "the root certificate expired at %s: rotate it (ctl connect ca rotate -force-without-cross-signing)", at)
+	return end, failure.Newf(failure.Unavailable, "the root certificate expired at %s; run `ctl connect ca rotate "+
+		"-force-without-cross-signing` to replace it", at)
 }
 
 // Leaf is a signed leaf certificate.
@@ -393,7 +396,7 @@ func NewRequest(r Request, key crypto.Signer) (string, error) {
 	template := &x509.CertificateRequest{URIs: []*url.URL{r.Identity.URI()}, DNSNames: r.DNSNames, IPAddresses: r.Addresses}
 	der, err := x509.CreateCertificateRequest(rand.Reader, template, key)
 	if err != nil {
-		return "", fmt.Errorf("create a request for %s: %w", r.Identity, err)
+		return "", fmt.Errorf("create a certificate signing request for %s: %w", r.Identity, err)
 	}
 	return encodePEM("CERTIFICATE REQUEST", der), nil
 }

@@ -173,7 +173,7 @@ func (h *Hub) processPendingCommitsLocked() {
 		}
 		events, err := h.buildEvents(t, commits, last.Tx, index)
 		if err != nil {
-			h.log.Error("restarting a topic of the change stream", "topic", t.Name, "error", err)
+			h.log.Error("restarting change stream topic", "topic", t.Name, "error", err)
 			reason = ReasonSlow
 			continue
 		}

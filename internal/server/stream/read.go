@@ -8,7 +8,7 @@ import (
 )
 
 // ErrStopped is returned by Read when the agent stops.
-var ErrStopped = errors.New("the agent is stopping")
+var ErrStopped = errors.New("the agent is shutting down")
 
 // Subscription is a topic that a reader requests.
 type Subscription struct {

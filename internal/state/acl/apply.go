@@ -163,7 +163,7 @@ func applyPolicy(tx *store.WriteTxn, c *PolicyChange) (any, error) {
 	case same != nil && same.ID != p.ID:
 		return nil, invalidf("Invalid Policy: A Policy with Name %q already exists", p.Name)
 	case c.Op == Create && old != nil:
-		return nil, invalidf("Invalid Policy: there is a policy with the ID %s", p.ID)
+		return nil, invalidf("Invalid Policy: a policy with ID %s already exists", p.ID)
 	case c.Op == Update && old == nil:
 		return nil, invalidf("cannot find policy %s", p.ID)
 	case p.ID == ManagementPolicy && p.Rules != old.Rules:
@@ -203,7 +203,7 @@ func applyCASChange(tx *store.WriteTxn, c *CASChange) (any, error) {
 	case err != nil:
 		return nil, err
 	case index == 0 || index != c.Index:
-		return nil, failure.Newf(failure.Conflict, "the object has the ModifyIndex %d, not %d: another client has changed it in the meantime", index, c.Index)
+		return nil, failure.Newf(failure.Conflict, "the object was modified by another client: its ModifyIndex is %d, not %d", index, c.Index)
 	case c.Policy != nil:
 		return applyPolicy(tx, c.Policy)
 	case c.Role != nil:
@@ -287,7 +287,7 @@ func applyRole(tx *store.WriteTxn, c *RoleChange) (any, error) {
 	case same != nil && same.ID != r.ID:
 		return nil, invalidf("Invalid Role: A Role with Name %q already exists", r.Name)
 	case c.Op == Create && old != nil:
-		return nil, invalidf("Invalid Role: there is a role with the ID %s", r.ID)
+		return nil, invalidf("Invalid Role: a role with ID %s already exists", r.ID)
 	case c.Op == Update && old == nil:
 		return nil, invalidf("cannot find role %s", r.ID)
 	case old != nil:

@@ -22,7 +22,7 @@ func (p Phase) MarshalText() ([]byte, error) { return []byte(p.String()), nil }
 func (p *Phase) UnmarshalText(text []byte) error {
 	i := slices.Index(phaseNames, string(text))
 	if i < 0 {
-		return fmt.Errorf("the phase %q is not off, permissive or enforcing", text)
+		return fmt.Errorf("invalid phase %q: must be off, permissive or enforcing", text)
 	}
 	*p = Phase(i)
 	return nil

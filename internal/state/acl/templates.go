@@ -31,32 +31,32 @@ var templates = []Template{
 	{
 		"builtin/api-gateway", nameSchema,
 		"mesh = \"read\"\nservice \"{{.Name}}\" {\n  policy = \"write\"\n}\n" + readNodes + readServices,
-		"Rules that an API gateway needs",
+		"Permissions for an API gateway",
 	},
 	{
 		"builtin/dns", "",
 		readNodes + "query_prefix \"\" {\n  policy = \"read\"\n}\n" + readServices,
-		"Rules that the DNS interface needs to find all services",
+		"Permissions for the DNS interface to discover all services",
 	},
 	{
 		"builtin/node", nameSchema,
 		"node \"{{.Name}}\" {\n  policy = \"write\"\n}\n" + readServices,
-		"Rules that the agent of a node needs",
+		"Permissions for a node's agent",
 	},
 	{
 		"builtin/nomad-client", "",
 		"agent_prefix \"\" {\n  policy = \"read\"\n}\nkey_prefix \"\" {\n  policy = \"read\"\n}\n" + readNodes + "service_prefix \"\" {\n  policy = \"write\"\n}\n",
-		"Rules that a client of Nomad needs",
+		"Permissions for a Nomad client",
 	},
 	{
 		"builtin/nomad-server", "",
 		"acl = \"write\"\nagent_prefix \"\" {\n  policy = \"read\"\n}\n" + readNodes + "service_prefix \"\" {\n  policy = \"write\"\n}\n",
-		"Rules that a server of Nomad needs",
+		"Permissions for a Nomad server",
 	},
 	{
 		"builtin/service", nameSchema,
 		"service \"{{.Name}}\" {\n  policy = \"write\"\n}\nservice \"{{.Name}}-sidecar-proxy\" {\n  policy = \"write\"\n}\n" + readNodes + readServices,
-		"Rules that an instance of a service and its sidecar need",
+		"Permissions for a service instance and its sidecar proxy",
 	},
 }
 
@@ -87,11 +87,11 @@ func (p TemplatedPolicy) renderRules() (string, error) {
 	}
 	switch {
 	case t.Schema == "" && name != "":
-		return "", invalidf("%s has no variables; remove Name", p.TemplateName)
+		return "", invalidf("%s does not accept variables; remove Name", p.TemplateName)
 	case t.Schema != "" && name == "":
-		return "", invalidf("%s needs the variable Name", p.TemplateName)
+		return "", invalidf("%s requires the Name variable", p.TemplateName)
 	case t.Schema != "" && !names.ValidIdentity(name):
-		return "", invalidf("%s cannot have the name %q: only lowercase alphanumeric characters, '-' and '_' are allowed", p.TemplateName, name)
+		return "", invalidf("%s has an invalid name %q: only lowercase alphanumeric characters, '-' and '_' are allowed", p.TemplateName, name)
 	}
 	return strings.ReplaceAll(t.Template, nameVariable, name), nil
 }

@@ -13,7 +13,7 @@ func validatePolicyName(name string, builtin bool) error {
 	case name == "":
 		return invalidf("Invalid Policy: no Name is set")
 	case strings.HasPrefix(name, "builtin/") && !builtin:
-		return invalidf("Invalid Policy: names that begin with builtin/ are reserved")
+		return invalidf("Invalid Policy: names that start with builtin/ are reserved")
 	case !names.ValidPolicy(name):
 		return invalidf("Invalid Policy: invalid Name. Only alphanumeric characters, a single '/', '-' and '_' are allowed")
 	default:
@@ -57,7 +57,7 @@ func validateGrants(g Grants, kind string, isLocalToken bool) error {
 	}
 	for _, t := range g.TemplatedPolicies {
 		if _, err := t.renderRules(); err != nil {
-			return failure.Newf(failure.Invalid, "templated policy of this %s: %w", kind, err)
+			return failure.Newf(failure.Invalid, "invalid templated policy on this %s: %w", kind, err)
 		}
 	}
 	return nil

@@ -66,7 +66,7 @@ func newTableSchema[Row any](name string, key func(*Row) string) *store.TableSch
 
 // rootChangedError returns the error for a command that expected a root that is no longer active.
 func rootChangedError(expected, active string) error {
-	return failure.Newf(failure.Conflict, "the active root is now %q, not %q: it was rotated in the meantime; try again", active, expected)
+	return failure.Newf(failure.Conflict, "the root was rotated during the request (the active root is %q, not %q); try again", active, expected)
 }
 
 // applyInstallRoot makes a root the active one. The old root stays listed, and its private key is
@@ -80,7 +80,7 @@ func applyInstallRoot(tx *store.WriteTxn, c *InstallRoot) (any, error) {
 	case rootID(old) != c.Replaces:
 		return nil, rootChangedError(c.Replaces, rootID(old))
 	case c.Root.ID == "" || c.Key == "" || c.Root.ID == c.Replaces:
-		return nil, failure.New(failure.Invalid, "a root needs a unique id and a key")
+		return nil, failure.New(failure.Invalid, "a root requires a unique ID and a key")
 	}
 	a, err := getConfig(nil, tx.Txn)
 	if err != nil {
@@ -268,7 +268,7 @@ func findActiveRoot(roots []*Root) *Root {
 func getConfig(ws store.WatchSet, tx *store.Txn) (*Config, error) {
 	watch, row, err := tx.FirstWatch(TableConfig, store.IndexID, singletonKey)
 	if err != nil {
-		return nil, fmt.Errorf("get the settings of the certificate authority: %w", err)
+		return nil, fmt.Errorf("get CA configuration: %w", err)
 	}
 	ws.Add(watch)
 	if row == nil {

@@ -233,11 +233,11 @@ func TestParseConfig(t *testing.T) {
 		{name: "a duration of no type", fields: map[string]any{"LeafCertTTL": true}, err: "LeafCertTTL: must be a duration"},
 		{name: "no key type", fields: map[string]any{"PrivateKeyType": "dsa"}, err: "'ec' or 'rsa'"},
 		{name: "no key size", fields: map[string]any{"PrivateKeyBits": 255}, err: "EC private key bits"},
-		{name: "half a bit", fields: map[string]any{"PrivateKeyBits": 256.5}, err: "whole number"},
-		{name: "a negative rate", fields: map[string]any{"CSRMaxPerSecond": -1}, err: "CSRMaxPerSecond must be 0"},
+		{name: "half a bit", fields: map[string]any{"PrivateKeyBits": 256.5}, err: "must be an integer"},
+		{name: "a negative rate", fields: map[string]any{"CSRMaxPerSecond": -1}, err: "CSRMaxPerSecond must be positive, or 0"},
 		{name: "a misspelt name", fields: map[string]any{"LeafTTL": "72h"}, err: "LeafTTL: unknown field; valid fields are"},
-		{name: "a key alone", fields: map[string]any{"PrivateKey": "s3cret"}, err: "without RootCert"},
-		{name: "a key that is no text", fields: map[string]any{"PrivateKey": []any{"s3cret"}}, err: "PrivateKey: must be a text, not a list"},
+		{name: "a key alone", fields: map[string]any{"PrivateKey": "s3cret"}, err: "requires the matching RootCert"},
+		{name: "a key that is no text", fields: map[string]any{"PrivateKey": []any{"s3cret"}}, err: "PrivateKey: must be a string, not a list"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			got, err := ca.ParseConfig(c.fields)

@@ -17,11 +17,11 @@ func DecodeCertificate(text string) ([]byte, error) {
 	block, rest := pem.Decode([]byte(text))
 	switch {
 	case block == nil:
-		return nil, failure.New(failure.Invalid, "no PEM block")
+		return nil, failure.New(failure.Invalid, "no PEM block found")
 	case block.Type != "CERTIFICATE":
-		return nil, failure.Newf(failure.Invalid, "a PEM block of type %.60q, not CERTIFICATE", block.Type)
+		return nil, failure.Newf(failure.Invalid, "PEM block type is %.60q, expected CERTIFICATE", block.Type)
 	case len(bytes.TrimSpace(rest)) > 0:
-		return nil, failure.New(failure.Invalid, "there is additional data after the certificate")
+		return nil, failure.New(failure.Invalid, "unexpected data after the certificate")
 	}
 	return block.Bytes, nil
 }

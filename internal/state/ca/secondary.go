@@ -23,7 +23,7 @@ func applyAdoptRoots(tx *store.WriteTxn, c *AdoptRoots) (any, error) {
 		return nil, err
 	}
 	if c.Key == "" && (old == nil || old.ID != next.ID || old.Signing != next.Signing) {
-		return nil, failure.New(failure.Invalid, "another intermediate certificate needs its key")
+		return nil, failure.New(failure.Invalid, "missing private key for the new intermediate certificate")
 	}
 	a, err := getConfig(nil, tx.Txn)
 	if err != nil {
@@ -56,7 +56,8 @@ func (c *AdoptRoots) validateAndGetActiveRoot() (*Root, error) {
 	i := slices.IndexFunc(c.Roots, func(r Root) bool { return r.Active })
 	if i < 0 || c.ClusterID == "" || c.Roots[i].ID == "" || c.Roots[i].Signing == "" ||
 		slices.ContainsFunc(c.Roots[i+1:], func(r Root) bool { return r.Active }) {
-		return nil, failure.New(failure.Invalid, "a secondary datacenter needs the id of the cluster, and one active root with an intermediate certificate")
+		return nil, failure.New(failure.Invalid, "a secondary datacenter requires a cluster ID and exactly one active root "+
+			"with an intermediate certificate")
 	}
 	return &c.Roots[i], nil
 }

@@ -51,7 +51,7 @@ func CheckProvider(name string) error {
 	case Provider, "":
 		return nil
 	case "vault", "aws-pca":
-		return failure.Newf(failure.Invalid, "could not initialize provider: the CA provider %q is not supported: use %q, the built-in authority", name, Provider)
+		return failure.Newf(failure.Invalid, "could not initialize provider: CA provider %q is not supported; use the built-in provider, %q", name, Provider)
 	}
 	return failure.Newf(failure.Invalid, "could not initialize provider: unknown CA provider %q", name)
 }
@@ -76,9 +76,9 @@ func (s Settings) Validate() error {
 	case !slices.Contains(bits, s.KeyBits):
 		return failure.Newf(failure.Invalid, "%s private key bits must be one of %v, not %d", strings.ToUpper(s.KeyType), bits, s.KeyBits)
 	case s.RequestsPerSecond < 0 || math.IsNaN(s.RequestsPerSecond) || math.IsInf(s.RequestsPerSecond, 0):
-		return failure.New(failure.Invalid, "CSRMaxPerSecond must be 0 (no limit) or more")
+		return failure.New(failure.Invalid, "CSRMaxPerSecond must be positive, or 0 for no limit")
 	case s.RequestsAtOnce < 0:
-		return failure.New(failure.Invalid, "CSRMaxConcurrent must be 0 (no limit) or more")
+		return failure.New(failure.Invalid, "CSRMaxConcurrent must be positive, or 0 for no limit")
 	}
 	return nil
 }
@@ -144,7 +144,7 @@ func ParseConfig(fields map[string]any) (ParsedConfig, error) {
 	s.RootCert = strings.TrimSpace(s.RootCert)
 	g.PrivateKey = strings.TrimSpace(g.PrivateKey)
 	if g.PrivateKey != "" && s.RootCert == "" {
-		return ParsedConfig{}, failure.New(failure.Invalid, "PrivateKey is given without RootCert, its certificate")
+		return ParsedConfig{}, failure.New(failure.Invalid, "PrivateKey requires the matching RootCert")
 	}
 	if s.IntermediateTTL < 3*s.LeafTTL && !hasField(fields, "intermediatecertttl") {
 		s.IntermediateTTL = 3 * s.LeafTTL
@@ -182,7 +182,7 @@ func asString(v any) (string, error) {
 	if s, ok := v.(string); ok {
 		return s, nil
 	}
-	return "", failure.Newf(failure.Invalid, "must be a text, not %s", describeType(v))
+	return "", failure.Newf(failure.Invalid, "must be a string, not %s", describeType(v))
 }
 
 func asNumber(v any) (float64, error) {
@@ -211,7 +211,7 @@ func asInt(v any) (int, error) {
 		return 0, err
 	}
 	if f != math.Trunc(f) || math.Abs(f) > 1<<31 {
-		return 0, failure.New(failure.Invalid, "must be a whole number")
+		return 0, failure.New(failure.Invalid, "must be an integer")
 	}
 	return int(f), nil
 }
@@ -220,7 +220,7 @@ func asDuration(v any) (time.Duration, error) {
 	if s, ok := v.(string); ok {
 		d, err := time.ParseDuration(s)
 		if err != nil {
-			return 0, failure.Newf(failure.Invalid, "invalid duration %q: give one such as \"72h\"", s)
+			return 0, failure.Newf(failure.Invalid, "invalid duration %q: use a value such as \"72h\"", s)
 		}
 		return d, nil
 	}
@@ -237,9 +237,9 @@ func describeType(v any) string {
 	case nil:
 		return "null"
 	case bool:
-		return "true or false"
+		return "a boolean"
 	case string:
-		return "a text"
+		return "a string"
 	case map[string]any:
 		return "an object"
 	case []any, []map[string]any:

@@ -12,7 +12,7 @@ import (
 
 // ErrOutOfScope is the error of a scoped command that would change a row of an owner outside its Scope, because the
 // state changed after the leader authorized it. Nothing was applied.
-var ErrOutOfScope = failure.New(failure.Conflict, "the catalog changed while the request was being authorized: retry it")
+var ErrOutOfScope = failure.New(failure.Conflict, "the catalog changed while the request was being authorized; try again")
 
 func nodeOwner(name string) Owner    { return Owner{Name: name} }
 func serviceOwner(name string) Owner { return Owner{Service: true, Name: name} }

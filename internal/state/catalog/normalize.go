@@ -17,7 +17,7 @@ func (r *Registration) Normalize() error {
 	case r.Node.Address == "" && !r.SkipNodeUpdate:
 		return failure.New(failure.Invalid, "Must provide address if SkipNodeUpdate is not set")
 	case strings.ContainsRune(r.Node.Node+r.Node.ID, 0):
-		return failure.New(failure.Invalid, "Node names and ids must not contain a zero byte")
+		return failure.New(failure.Invalid, "Node names and IDs must not contain null bytes")
 	}
 	if r.Service != nil {
 		if err := r.Service.normalize(r.Node.Node); err != nil {
@@ -39,7 +39,7 @@ func (s *Service) normalize(node string) error {
 	case s.Service == "":
 		return failure.New(failure.Invalid, "Must provide service name (Service.Service)")
 	case strings.ContainsRune(s.Service+s.ID+s.Destination, 0):
-		return failure.New(failure.Invalid, "Service names and ids must not contain a zero byte")
+		return failure.New(failure.Invalid, "Service names and IDs must not contain null bytes")
 	case s.Address == "0.0.0.0" || s.Address == "::" || s.Address == "[::]":
 		return failure.New(failure.Invalid, "Invalid service address")
 	case s.Port < 0 || s.Port > 65535:
@@ -69,7 +69,7 @@ func (c *Check) normalize(node string) error {
 	case c.CheckID == "":
 		return failure.New(failure.Invalid, "Must provide check ID or name")
 	case strings.ContainsRune(c.CheckID+c.ServiceID, 0):
-		return failure.New(failure.Invalid, "Check ids must not contain a zero byte")
+		return failure.New(failure.Invalid, "Check IDs must not contain null bytes")
 	}
 	if c.ServiceID == "" {
 		c.ServiceName, c.ServiceTags = "", nil

@@ -28,7 +28,7 @@ func NodeByName(tx *store.Txn, name string) (*Node, error) {
 func NodeByID(tx *store.Txn, id string) (*Node, error) {
 	row, err := tx.First(TableNodes, byNodeID, id)
 	if err != nil {
-		return nil, fmt.Errorf("get node by id %s: %w", id, err)
+		return nil, fmt.Errorf("get node by ID %s: %w", id, err)
 	}
 	if row == nil {
 		return nil, nil

@@ -33,7 +33,7 @@ func recordRemovalForAgent(tx *store.WriteTxn, r *Removal) (bool, error) {
 func deleteRemovalRecord(tx *store.WriteTxn, r *Removed) error {
 	row, err := tx.First(TableRemoved, store.IndexID, strings.ToLower(r.Node), r.objectKey())
 	if err != nil {
-		return fmt.Errorf("get the removal of %s on %s: %w", cmp.Or(r.ServiceID, r.CheckID), r.Node, err)
+		return fmt.Errorf("get deregistration record for %s on %s: %w", cmp.Or(r.ServiceID, r.CheckID), r.Node, err)
 	}
 	if row == nil {
 		return nil

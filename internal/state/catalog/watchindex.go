@@ -39,7 +39,7 @@ var (
 func (k watchIndex) objectExists(tx *store.Txn, name string) (bool, error) {
 	row, err := tx.First(k.table, k.index, name)
 	if err != nil {
-		return false, fmt.Errorf("look for %s%s: %w", k.prefix, name, err)
+		return false, fmt.Errorf("look up %s%s: %w", k.prefix, name, err)
 	}
 	return row != nil, nil
 }
@@ -53,7 +53,7 @@ func (k watchIndex) bump(tx *store.WriteTxn, name string) error {
 	}
 	row, err := tx.First(TableHeads, store.IndexID, k.prefix+name)
 	if err != nil {
-		return fmt.Errorf("get head of %s%s: %w", k.prefix, name, err)
+		return fmt.Errorf("get watch index for %s%s: %w", k.prefix, name, err)
 	}
 	switch {
 	case exists && row != nil && row.(*Head).Index == tx.Index:
@@ -75,7 +75,7 @@ func (k watchIndex) watch(ws store.WatchSet, tx *store.Txn, name string) (*Head,
 	name = strings.ToLower(name)
 	ch, row, err := tx.FirstWatch(TableHeads, store.IndexID, k.prefix+name)
 	if err != nil {
-		return nil, query.Result{}, fmt.Errorf("get head of %s%s: %w", k.prefix, name, err)
+		return nil, query.Result{}, fmt.Errorf("get watch index for %s%s: %w", k.prefix, name, err)
 	}
 	ws.Add(ch)
 	if row != nil {

@@ -106,7 +106,7 @@ func (i Info) Lineage() []string {
 func Get(ws store.WatchSet, tx *store.Txn) (Info, error) {
 	watch, row, err := tx.FirstWatch(Table, store.IndexID, Table)
 	if err != nil {
-		return Info{}, fmt.Errorf("get the cluster's id: %w", err)
+		return Info{}, fmt.Errorf("get cluster ID: %w", err)
 	}
 	ws.Add(watch)
 	if row == nil {

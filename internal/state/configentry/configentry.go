@@ -56,7 +56,7 @@ func (r *Row) Entry() (entry.Entry, error) {
 	}
 	e, err := entry.Restore(r.Kind, r.JSON)
 	if err != nil {
-		return nil, fmt.Errorf("configuration entry %s %q: %w", r.Kind, r.Name, err)
+		return nil, fmt.Errorf("config entry %s %q: %w", r.Kind, r.Name, err)
 	}
 	r.cache.entry.Store(&e)
 	return e, nil

@@ -40,7 +40,7 @@ func (c *validator) addAPIGatewayUpdates(change *Change) error {
 		if u.Entry != nil {
 			var err error
 			if content.JSON, err = entry.Encode(u.Entry); err != nil {
-				return fmt.Errorf("encode configuration entry: %w", err)
+				return fmt.Errorf("encode config entry: %w", err)
 			}
 		}
 		if c.isProposedEntry(u.Kind, u.Name) {

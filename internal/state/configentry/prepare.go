@@ -35,7 +35,7 @@ func (p *Proposal) isHiddenFromClient(service string) bool {
 }
 
 var errBreaksHidden = failure.New(failure.Invalid,
-	"the change would break a config entry that the token may not read: repeat it with service:read on all services to see which")
+	"this change would break a config entry that the token cannot read; for details, retry with a token that has service:read on all services")
 
 // Prepare validates a proposal against a state and returns the Change for the log; nil if there is nothing to change.
 // It returns false if the existing entry does not have the required index. It fails with Invalid if the change would
@@ -51,7 +51,7 @@ func Prepare(tx *store.Txn, p *Proposal) (*Change, bool, error) {
 	if p.Entry != nil {
 		copyStatusFromStored(p.Entry, old)
 		if content.JSON, err = entry.Encode(p.Entry); err != nil {
-			return nil, false, fmt.Errorf("encode configuration entry: %w", err)
+			return nil, false, fmt.Errorf("encode config entry: %w", err)
 		}
 	}
 	var index uint64

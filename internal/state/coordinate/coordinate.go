@@ -78,7 +78,7 @@ func removeNodeCoordinates(tx *store.WriteTxn, node string) error {
 func applyUpdate(tx *store.WriteTxn, u *Update) (any, error) {
 	for _, e := range u.Entries {
 		if e == nil {
-			return nil, failure.New(failure.Invalid, "coordinate update without a node")
+			return nil, failure.New(failure.Invalid, "coordinate update is missing a node")
 		}
 		if err := e.Coord.Validate(); err != nil {
 			return nil, failure.Newf(failure.Invalid, "coordinate of node %s: %w", e.Node, err)
@@ -170,11 +170,11 @@ func NodeEntries(ws store.WatchSet, tx *store.Txn, node string) ([]*Entry, query
 // finite, which would make every distance calculated from it invalid.
 func (c *Coordinate) Validate() error {
 	if len(c.Vec) != Dimensions {
-		return fmt.Errorf("invalid coordinate: Vec has %d dimensions, want %d", len(c.Vec), Dimensions)
+		return fmt.Errorf("invalid coordinate: Vec has %d dimensions, expected %d", len(c.Vec), Dimensions)
 	}
 	for i, f := range c.Vec {
 		if !isFinite(f) {
-			return fmt.Errorf("invalid coordinate: Vec[%d] is %v, want a finite number of seconds", i, f)
+			return fmt.Errorf("invalid coordinate: Vec[%d] is %v, expected a finite number of seconds", i, f)
 		}
 	}
 	for _, v := range []struct {
@@ -182,7 +182,7 @@ func (c *Coordinate) Validate() error {
 		value float64
 	}{{"Error", c.Error}, {"Adjustment", c.Adjustment}, {"Height", c.Height}} {
 		if !isFinite(v.value) {
-			return fmt.Errorf("invalid coordinate: %s is %v, want a finite number", v.name, v.value)
+			return fmt.Errorf("invalid coordinate: %s is %v, expected a finite number", v.name, v.value)
 		}
 	}
 	return nil

@@ -97,12 +97,12 @@ func TestInvalidCoordinatesAreRejected(t *testing.T) {
 		coord coordinate.Coordinate
 		want  string
 	}{
-		{short, "coordinate of node n: invalid coordinate: Vec has 3 dimensions, want 8"},
-		{nan, "coordinate of node n: invalid coordinate: Vec[7] is NaN, want a finite number of seconds"},
-		{height, "coordinate of node n: invalid coordinate: Height is +Inf, want a finite number"},
-		{adjustment, "coordinate of node n: invalid coordinate: Adjustment is -Inf, want a finite number"},
-		{trust, "coordinate of node n: invalid coordinate: Error is NaN, want a finite number"},
-		{coordinate.Coordinate{}, "coordinate of node n: invalid coordinate: Vec has 0 dimensions, want 8"},
+		{short, "coordinate of node n: invalid coordinate: Vec has 3 dimensions, expected 8"},
+		{nan, "coordinate of node n: invalid coordinate: Vec[7] is NaN, expected a finite number of seconds"},
+		{height, "coordinate of node n: invalid coordinate: Height is +Inf, expected a finite number"},
+		{adjustment, "coordinate of node n: invalid coordinate: Adjustment is -Inf, expected a finite number"},
+		{trust, "coordinate of node n: invalid coordinate: Error is NaN, expected a finite number"},
+		{coordinate.Coordinate{}, "coordinate of node n: invalid coordinate: Vec has 0 dimensions, expected 8"},
 	} {
 		// Together with a valid one: no part of a rejected update is stored.
 		_, err := storetest.TryApply(t, db, 5, coordinate.TypeUpdate, &coordinate.Update{Entries: []*coordinate.Entry{

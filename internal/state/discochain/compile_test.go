@@ -331,7 +331,7 @@ func TestLimitOfSplits(t *testing.T) {
 		}
 	}
 	_, err := Compile(src, Request{Service: "a0", Datacenter: "dc1"})
-	if want := `discovery chain "a0" has more than 65536 splits; use fewer splitters that lead to other splitters`; err == nil || err.Error() != want {
+	if want := `discovery chain "a0" has more than 65536 splits; use fewer nested splitters`; err == nil || err.Error() != want {
 		t.Errorf("error %v, want %s", err, want)
 	}
 	checker, valid := NewChecker(src, "dc1"), 0

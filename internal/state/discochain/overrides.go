@@ -36,7 +36,7 @@ func (o Overrides) hash() (string, error) {
 		OverrideConnectTimeout time.Duration
 	}{o.MeshGateway, o.Protocol, o.ConnectTimeout}, nil)
 	if err != nil {
-		return "", fmt.Errorf("hash of the overrides: %w", err)
+		return "", fmt.Errorf("hash overrides: %w", err)
 	}
 	return fmt.Sprintf("%.8s", strconv.FormatUint(sum, 16)), nil
 }

@@ -83,7 +83,7 @@ func (c *compiler) appendSplits(node *Node, splits ...*Split) error {
 // addSplitCountWithinLimit adds n to the number of splits, and fails if that exceeds maxSplits.
 func (c *compiler) addSplitCountWithinLimit(n int) error {
 	if c.splits += n; c.splits > maxSplits {
-		return failure.Newf(failure.Invalid, "discovery chain %q has more than %d splits; use fewer splitters that lead to other splitters", c.request.Service, maxSplits)
+		return failure.Newf(failure.Invalid, "discovery chain %q has more than %d splits; use fewer nested splitters", c.request.Service, maxSplits)
 	}
 	return nil
 }

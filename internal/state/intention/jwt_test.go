@@ -13,7 +13,7 @@ func TestJWTRequirements(t *testing.T) {
 	token := &entry.IntentionJWT{Providers: []*entry.IntentionJWTProvider{{Name: "okta"}}}
 	admin := &entry.Permission{Action: "allow", HTTP: &entry.PermissionHTTP{PathPrefix: "/admin"}, JWT: token}
 	all := &entry.Permission{Action: "allow", HTTP: &entry.PermissionHTTP{PathPrefix: "/"}}
-	const problem = "requests need a JSON Web Token of okta"
+	const problem = "requests require a JWT from okta"
 	for _, byDefault := range []bool{true, false} {
 		r := &intention.Rules{Allow: byDefault, Intentions: []intention.Intention{
 			{SourceName: "web", Permissions: []*entry.Permission{admin}},

@@ -16,7 +16,7 @@ import (
 func NormalizePath(path string, n entry.RequestNormalization) (normal, problem string) {
 	path, _, _ = strings.Cut(path, "?")
 	if !strings.HasPrefix(path, "/") {
-		return "", "the path does not begin with a slash"
+		return "", "the path does not start with a slash"
 	}
 	for i := range len(path) {
 		switch c := path[i]; {
@@ -25,7 +25,7 @@ func NormalizePath(path string, n entry.RequestNormalization) (normal, problem s
 		case c == '%' && (i+2 >= len(path) || hexDigitValue(path[i+1]) < 0 || hexDigitValue(path[i+2]) < 0):
 			return "", "the path contains an invalid percent-encoding"
 		case c == '%' && path[i+1:i+3] == "00":
-			return "", "the path contains an encoded zero byte"
+			return "", "the path contains an encoded null byte"
 		}
 	}
 	if escapedSlash.Replace(path) != path {

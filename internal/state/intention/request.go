@@ -62,7 +62,7 @@ func missingJWTReason(j *entry.IntentionJWT) string {
 	for _, p := range j.Providers {
 		names = append(names, p.Name)
 	}
-	return "requests need a JSON Web Token of " + strings.Join(names, " or ")
+	return "requests require a JWT from " + strings.Join(names, " or ")
 }
 
 // normalizedRequest is a request in the form that permissions are compared with.
@@ -83,7 +83,7 @@ func normalizeRequest(q Request, n entry.RequestNormalization) (normalizedReques
 		if strings.Contains(name, "_") {
 			switch n.HeadersWithUnderscoresAction {
 			case "REJECT_REQUEST":
-				return normalizedRequest{}, "the name of the header " + name + " contains an underscore"
+				return normalizedRequest{}, "header name " + name + " contains an underscore"
 			case "DROP_HEADER":
 				continue
 			}

@@ -25,7 +25,7 @@ func ChildExists(tx *store.Txn, child, separator string) (bool, error) {
 	}
 	row, err := tx.First(TableEntries, store.IndexID+"_prefix", child)
 	if err != nil {
-		return false, fmt.Errorf("look below kv %q: %w", child, err)
+		return false, fmt.Errorf("look up kv prefix %q: %w", child, err)
 	}
 	return row != nil, nil
 }

@@ -61,7 +61,7 @@ func versionsSize(versions ...*Version) (n int64) {
 func loadHistoryRetention(tx *store.Txn) (*retentionRow, error) {
 	row, err := tx.First(TableRetention, store.IndexID, retentionKey)
 	if err != nil {
-		return nil, fmt.Errorf("get the number of versions to keep: %w", err)
+		return nil, fmt.Errorf("get history retention: %w", err)
 	}
 	if row == nil || row.(*retentionRow).Keep.Versions == 0 {
 		return nil, nil
@@ -304,7 +304,7 @@ func History(tx *store.Txn, key string) ([]*Version, error) {
 func ListDeletedKeys(ctx context.Context, tx *store.Txn, prefix string) ([]*DeletedKey, error) {
 	it, err := tx.Get(TableDeletedKeys, store.IndexID+"_prefix", prefix)
 	if err != nil {
-		return nil, fmt.Errorf("list deleted keys below %q: %w", prefix, err)
+		return nil, fmt.Errorf("list deleted keys under %q: %w", prefix, err)
 	}
 	var all []*DeletedKey
 	for p := range query.Rows[DeletedKey](ctx, it) {

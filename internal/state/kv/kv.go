@@ -131,7 +131,7 @@ func (c *Change) Apply(tx *store.WriteTxn) (bool, error) {
 		}
 		return true, deleteIfExists(tx, old, c.Time)
 	default:
-		return false, failure.Newf(failure.Unsupported, "kv change has the unknown operation %d", c.Op)
+		return false, failure.Newf(failure.Unsupported, "unknown kv operation %d", c.Op)
 	}
 }
 
@@ -147,7 +147,7 @@ func modifyIndexOrZero(e *Entry) uint64 {
 func setEntry(tx *store.WriteTxn, old *Entry, c *Change) error {
 	e := &Entry{Key: c.Key, Value: c.Value, Flags: c.Flags, Expires: c.Expires, CreateIndex: tx.Index, ModifyIndex: tx.Index}
 	if old != nil && old.Session != "" && c.Expires != 0 {
-		return failure.Newf(failure.Invalid, "key %q is locked, and a locked key cannot have a ttl: its holder would lose the lock without notice", c.Key)
+		return failure.Newf(failure.Invalid, "cannot set a ttl on locked key %q: the holder would lose the lock without notice", c.Key)
 	}
 	if old != nil {
 		if old.Flags == c.Flags && old.Expires == c.Expires && bytes.Equal(old.Value, c.Value) {
@@ -198,7 +198,7 @@ func writeTombstone(tx *store.WriteTxn, key string, lockIndex uint64) error {
 func deleteTree(tx *store.WriteTxn, prefix string, now int64) error {
 	it, err := tx.Get(TableEntries, store.IndexID+"_prefix", prefix)
 	if err != nil {
-		return fmt.Errorf("list kv below %q: %w", prefix, err)
+		return fmt.Errorf("list kv under %q: %w", prefix, err)
 	}
 	entries := store.Collect[Entry](it)
 	if len(entries) == 0 {

@@ -82,7 +82,7 @@ const maxPageBytes = 4 << 20
 func ListPage(ctx context.Context, ws store.WatchSet, tx *store.Txn, prefix, separator, after string, limit int, visible func(key string) bool) (page []*Entry, more bool, res query.Result, err error) {
 	below, err := tx.Get(TableEntries, store.IndexID+"_prefix", prefix)
 	if err != nil {
-		return nil, false, res, fmt.Errorf("list kv below %q: %w", prefix, err)
+		return nil, false, res, fmt.Errorf("list kv under %q: %w", prefix, err)
 	}
 	if ws != nil {
 		ws.Add(below.WatchCh())
@@ -167,7 +167,7 @@ func truncateAtSeparator(key string, start int, separator string) string {
 func walkPrefix(ctx context.Context, ws store.WatchSet, tx *store.Txn, prefix string, visit func(*Entry)) (query.Result, error) {
 	it, err := tx.Get(TableEntries, store.IndexID+"_prefix", prefix)
 	if err != nil {
-		return query.Result{}, fmt.Errorf("list kv below %q: %w", prefix, err)
+		return query.Result{}, fmt.Errorf("list kv under %q: %w", prefix, err)
 	}
 	if ws != nil {
 		ws.Add(it.WatchCh())
@@ -204,7 +204,7 @@ type PrefixVersion <-chan struct{}
 func VersionOfPrefix(tx *store.Txn, prefix string) (PrefixVersion, error) {
 	it, err := tx.Get(TableEntries, store.IndexID+"_prefix", prefix)
 	if err != nil {
-		return nil, fmt.Errorf("find kv below %q: %w", prefix, err)
+		return nil, fmt.Errorf("find kv under %q: %w", prefix, err)
 	}
 	return it.WatchCh(), nil
 }
@@ -221,7 +221,7 @@ func RefreshListResult(ws store.WatchSet, tx *store.Txn, prefix string, c Prefix
 func lastDeletionIndex(tx *store.Txn, prefix string) (uint64, error) {
 	it, err := tx.Get(TableTombstones, store.IndexID+"_prefix", prefix)
 	if err != nil {
-		return 0, fmt.Errorf("list tombstones below %q: %w", prefix, err)
+		return 0, fmt.Errorf("list tombstones under %q: %w", prefix, err)
 	}
 	index := store.MaxIndex(tx, indexReaped)
 	for r := it.Next(); r != nil; r = it.Next() {

@@ -120,7 +120,7 @@ func applyCASChange(tx *store.WriteTxn, c *CASChange) (any, error) {
 
 // ConflictError returns the error for a change that requires a ModifyIndex that the query does not have.
 func ConflictError(index uint64) error {
-	return failure.Newf(failure.Conflict, "the prepared query no longer has the ModifyIndex %d: another client has changed it in the meantime", index)
+	return failure.Newf(failure.Conflict, "the prepared query was modified by another client: its ModifyIndex is no longer %d", index)
 }
 
 // validateAgainstState checks the rules that depend on other rows.

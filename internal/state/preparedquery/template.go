@@ -31,7 +31,7 @@ func (v *templateVars) evalExpression(expression string) (string, error) {
 	if group, ok := strings.CutPrefix(expression, "match("); ok {
 		n, err := strconv.Atoi(strings.TrimSpace(strings.TrimSuffix(group, ")")))
 		if err != nil || !strings.HasSuffix(group, ")") {
-			return "", fmt.Errorf("match needs the number of a group, as in match(1), not %q", expression)
+			return "", fmt.Errorf("match requires a group number, as in match(1), not %q", expression)
 		}
 		if n < 0 || n >= len(v.match) {
 			return "", nil

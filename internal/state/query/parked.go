@@ -20,7 +20,7 @@ type Parked struct {
 }
 
 // Error implements error.
-func (*Parked) Error() string { return "the read waits for a change" }
+func (*Parked) Error() string { return "the blocking query is waiting for a change" }
 
 // Parking controls whether a request's blocking read can be parked.
 type Parking struct {

@@ -185,7 +185,7 @@ func applyLock(tx *store.WriteTxn, l *Lock) (any, error) {
 		}
 		return lockResultToBool(kv.Unlock(tx, l.Session, l.Key, l.Value, l.Flags, l.Time))
 	default:
-		return false, failure.Newf(failure.Unsupported, "lock has the unknown operation %d", l.Op)
+		return false, failure.Newf(failure.Unsupported, "unknown lock operation %d", l.Op)
 	}
 }
 

@@ -145,7 +145,7 @@ func (d *DB) tryApplyInOneTxn(entries []Entry, results []Result) bool {
 func (d *DB) applyEntry(tx *WriteTxn, e Entry) Result {
 	c := d.schema.commands[e.Type]
 	if c == nil {
-		return Result{Err: failure.Newf(failure.Unsupported, "log entry %d has the unknown command type %d: a newer server wrote it", e.Index, e.Type)}
+		return Result{Err: failure.Newf(failure.Unsupported, "log entry %d has unknown command type %d and was written by a newer server", e.Index, e.Type)}
 	}
 	v, err := c.Apply(tx, e.Body)
 	if err != nil {

@@ -125,7 +125,7 @@ func (d *DB) applyRestoreEntry(e Entry) Result {
 	return Result{Err: d.activateStagedRestore(e.Index, &r)}
 }
 
-var errOtherRestore = failure.New(failure.Conflict, "another restore has begun, or an entry is missing")
+var errOtherRestore = failure.New(failure.Conflict, "another restore has started, or an entry is missing")
 
 // stageRestoreRows adds rows to the staged state. If it fails, it discards the staged state.
 func (d *DB) stageRestoreRows(s *Stage) error {
@@ -143,7 +143,7 @@ func (d *DB) stageRestoreRows(s *Stage) error {
 	}
 	updated, ok := cur.withSeqApplied(s.Seq)
 	if !ok {
-		return failure.Newf(failure.Conflict, "entry %d of the restore is in the log twice", s.Seq)
+		return failure.Newf(failure.Conflict, "duplicate restore entry %d in the log", s.Seq)
 	}
 	tx := cur.data.Write()
 	defer tx.Abort()
@@ -161,7 +161,7 @@ func (d *DB) stageRestoreRows(s *Stage) error {
 func (d *DB) decodeAndInsert(tx *Txn, table string, b []byte) error {
 	t, ok := d.schema.tables[table]
 	if !ok {
-		return fmt.Errorf("table %q is unknown: a newer server wrote it", table)
+		return fmt.Errorf("unknown table %q, written by a newer server", table)
 	}
 	row := t.New()
 	if _, err := row.UnmarshalMsg(b); err != nil {
@@ -200,7 +200,7 @@ func (d *DB) activateStagedRestore(logPosition uint64, r *Replace) error {
 	if r.Jump > 0 {
 		highest := max(tx.Index, LatestIndex(from.Backup))
 		if tx.Index = max(highest+r.Jump, r.MinIndex); max(highest, r.Jump, tx.Index) > maxRestoreIndex {
-			return failure.Newf(failure.Invalid, "the index %d is too high to restore: indexes must stay below 2^53; nothing was changed", highest)
+			return failure.Newf(failure.Invalid, "index %d is too high to restore (must be below 2^53); nothing was changed", highest)
 		}
 		for _, hook := range d.schema.onRestore {
 			if err := hook(tx, from); err != nil {
@@ -307,7 +307,7 @@ func (d *DB) CheckBackup(r io.Reader) error {
 		if kind == frameTable {
 			t, ok := d.schema.tables[string(b)]
 			if !ok {
-				return failure.Newf(failure.Unsupported, "table %q is unknown: a newer version wrote the state", b)
+				return failure.Newf(failure.Unsupported, "unknown table %q, written by a newer version", b)
 			}
 			table = t
 			return nil

@@ -86,7 +86,7 @@ func (p *frameWriter) writeRow(r marshaler) (err error) {
 		return err
 	}
 	if len(p.buf) > maxFrameBytes {
-		return failure.Newf(failure.TooLarge, "a row of %d bytes is above the limit of %d", len(p.buf), maxFrameBytes)
+		return failure.Newf(failure.TooLarge, "row of %d bytes exceeds the limit of %d", len(p.buf), maxFrameBytes)
 	}
 	p.rows++
 	return p.writeFrame(frameRow, p.buf)
@@ -95,7 +95,7 @@ func (p *frameWriter) writeRow(r marshaler) (err error) {
 // writeTrailer writes the number of rows.
 func (p *frameWriter) writeTrailer() error {
 	if err := p.writeFrame(frameEnd, binary.AppendUvarint(nil, p.rows)); err != nil {
-		return fmt.Errorf("write end: %w", err)
+		return fmt.Errorf("write trailer: %w", err)
 	}
 	return p.out.Flush()
 }
@@ -178,11 +178,11 @@ func readFrames(r io.Reader, visit func(kind byte, b []byte) error) error {
 		case frameEnd:
 			want, n := binary.Uvarint(b)
 			if n <= 0 || want != rows {
-				return failure.Newf(failure.Invalid, "it contains %d rows instead of %d", rows, want)
+				return failure.Newf(failure.Invalid, "snapshot contains %d rows, expected %d", rows, want)
 			}
 			return expectEOF(in)
 		default:
-			return failure.Newf(failure.Invalid, "piece of unknown kind %q", kind)
+			return failure.Newf(failure.Invalid, "unknown frame type %q", kind)
 		}
 		if err := visit(kind, b); err != nil {
 			return err
@@ -194,7 +194,7 @@ func readFrames(r io.Reader, visit func(kind byte, b []byte) error) error {
 func expectEOF(in io.ByteReader) error {
 	switch _, err := in.ReadByte(); {
 	case err == nil:
-		return failure.New(failure.Invalid, "there is data after its end")
+		return failure.New(failure.Invalid, "unexpected data after the end of the snapshot")
 	case err == io.EOF: //nolint:errorlint // a wrapped EOF is a failure
 		return nil
 	default:
@@ -213,7 +213,7 @@ func readFrame(in *bufio.Reader, buf []byte) (byte, []byte, error) {
 		return 0, nil, mapTruncationError(err)
 	}
 	if n > maxFrameBytes {
-		return 0, nil, fmt.Errorf("a piece of %d bytes is above the limit of %d", n, maxFrameBytes)
+		return 0, nil, fmt.Errorf("frame of %d bytes exceeds the limit of %d", n, maxFrameBytes)
 	}
 	if uint64(cap(buf)) < n {
 		buf = make([]byte, n)
@@ -227,7 +227,7 @@ func readFrame(in *bufio.Reader, buf []byte) (byte, []byte, error) {
 
 func mapTruncationError(err error) error {
 	if errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) {
-		return errors.New("it is truncated")
+		return errors.New("snapshot is truncated")
 	}
 	return err
 }

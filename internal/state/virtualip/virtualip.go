@@ -110,7 +110,7 @@ func getOrAssign(tx *store.WriteTxn, service string) (*Row, error) {
 	}
 	number := tx.AddToCounter(assignedCounter, 1)
 	if number > maxNumber {
-		return nil, failure.New(failure.Invalid, "all virtual addresses are assigned")
+		return nil, failure.New(failure.Invalid, "no virtual IPs are available")
 	}
 	row = &Row{Service: service, Number: uint32(number), CreateIndex: tx.Index, ModifyIndex: tx.Index}
 	return row, tx.Put(TableServices, row)

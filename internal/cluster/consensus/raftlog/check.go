@@ -62,11 +62,11 @@ func (d *Disk) Check(snap EntryID) (CheckReport, error) {
 func (d *Disk) checkTermNotBelowMark(mark Mark) error {
 	term, err := d.GetUint64([]byte(KeyCurrentTerm))
 	if err != nil {
-		return &durable.CorruptionError{Path: d.meta.path, Reason: "current term does not decode", Err: err}
+		return &durable.CorruptionError{Path: d.meta.path, Reason: "cannot decode the current term", Err: err}
 	}
 	if term < mark.Term {
 		return &durable.CorruptionError{Path: d.meta.path,
-			Reason: fmt.Sprintf("current term is %d, but term %d was stored before", term, mark.Term)}
+			Reason: fmt.Sprintf("current term is %d, but term %d was previously stored", term, mark.Term)}
 	}
 	return nil
 }
@@ -148,15 +148,15 @@ func (v scanResult) checkNothingLost(d *Disk, snap EntryID, mark Mark) error {
 	}
 	switch {
 	case v.first > v.last && v.first > snap.Index+1:
-		return lost(v.last+1, "log began at %d, but the newest good snapshot ends at %d", v.first, snap.Index)
+		return lost(v.last+1, "log started at index %d, but the latest valid snapshot ends at %d", v.first, snap.Index)
 	case last > 0 && first > snap.Index+1:
-		return lost(snap.Index+1, "log begins at %d, but the newest good snapshot ends at %d", first, snap.Index)
+		return lost(snap.Index+1, "log starts at index %d, but the latest valid snapshot ends at %d", first, snap.Index)
 	case mark.LogIndex > snap.Index && v.last < mark.LogIndex:
-		return lost(v.last+1, "log ends at %d, but reached %d before: its end is lost", v.last, mark.LogIndex)
+		return lost(v.last+1, "log is truncated: it ends at index %d but previously reached %d", v.last, mark.LogIndex)
 	case mark.LogIndex > snap.Index && !v.reachesMark && v.drop != v.last:
-		return lost(mark.LogIndex, "entry differs from the last one stored there")
+		return lost(mark.LogIndex, "entry differs from the one last stored at this index")
 	case mark.SnapIndex > max(snap.Index, last):
-		return lost(max(snap.Index, last)+1, "snapshot and log end at %d, but a snapshot reached %d before",
+		return lost(max(snap.Index, last)+1, "snapshot and log end at index %d, but a previous snapshot reached %d",
 			max(snap.Index, last), mark.SnapIndex)
 	}
 	return nil

@@ -42,10 +42,10 @@ const (
 // ErrHalfReplaced means that the end of the log was deleted, but the entries that replace it
 // could not be stored. raft still expects the deleted entries, so it must be stopped. After a
 // restart it reads the log again.
-var ErrHalfReplaced = errors.New("the end of the log was deleted but not replaced")
+var ErrHalfReplaced = errors.New("conflicting log entries were deleted, but their replacements were not stored")
 
 // errBusy is returned by ReserveSpace during a write to the log.
-var errBusy = errors.New("the log is being written to")
+var errBusy = errors.New("a log write is in progress")
 
 // Config configures a Disk.
 type Config struct {
@@ -115,7 +115,7 @@ func Open(c Config) (*Disk, error) {
 	}
 	err = d.ReserveSpace()
 	if disk.IsFull(err) && d.hasNoEntriesOrTerm() {
-		return nil, errors.Join(fmt.Errorf("no room for a new log in %s: %w", c.Dir, err), d.Close())
+		return nil, errors.Join(fmt.Errorf("not enough disk space to create a Raft log in %s: %w", c.Dir, err), d.Close())
 	}
 	return d, nil // on a full disk the log uses the space it has
 }
@@ -169,7 +169,7 @@ func (d *Disk) checkMetaNotLost() error {
 	if d.meta.found {
 		return nil
 	}
-	lost := &durable.CorruptionError{Path: d.meta.path, Reason: "missing, although there is a log"}
+	lost := &durable.CorruptionError{Path: d.meta.path, Reason: "file is missing, but a log exists"}
 	names, err := os.ReadDir(d.walDir())
 	if err != nil {
 		return err
@@ -240,14 +240,14 @@ func (d *Disk) readEntryFrom(log *walHandle, index uint64, out *raft.Log) (check
 	defer func() {
 		// raft-wal panics if a length on disk is corrupt.
 		if r := recover(); r != nil {
-			err = &durable.CorruptionError{Path: d.segmentPathFor(index), Index: index, Reason: fmt.Sprint("entry does not decode: ", r)}
+			err = &durable.CorruptionError{Path: d.segmentPathFor(index), Index: index, Reason: fmt.Sprint("cannot decode entry: ", r)}
 		}
 	}()
 	if err := log.GetLog(index, out); err != nil {
 		if err == raft.ErrLogNotFound || errors.Is(err, wal.ErrClosed) || isNonCorruptionOSError(err) { //nolint:errorlint // raft compares by identity
 			return 0, err
 		}
-		return 0, &durable.CorruptionError{Path: d.segmentPathFor(index), Index: index, Reason: "entry does not decode", Err: err}
+		return 0, &durable.CorruptionError{Path: d.segmentPathFor(index), Index: index, Reason: "cannot decode entry", Err: err}
 	}
 	checksum, problem := verifyAndStripChecksum(index, out)
 	if problem != "" {
@@ -360,7 +360,7 @@ func (d *Disk) DeleteRange(from, to uint64) error {
 		if from > first {
 			// raft stores other entries in their place next, which must have space.
 			if err := d.space.refill(); err != nil {
-				return fmt.Errorf("reserve space for the entries that replace them: %w", err)
+				return fmt.Errorf("reserve space for replacement entries: %w", err)
 			}
 		}
 		if err := d.lowerMarkBeforeTruncate(first, from); err != nil {
@@ -415,7 +415,7 @@ func (d *Disk) GetUint64(key []byte) (uint64, error) {
 		return 0, err
 	}
 	if len(b) != 8 {
-		return 0, fmt.Errorf("stored %s has %d bytes, not the 8 of a number", key, len(b))
+		return 0, fmt.Errorf("stored %s is %d bytes long, expected 8", key, len(b))
 	}
 	return binary.LittleEndian.Uint64(b), nil
 }

@@ -78,7 +78,7 @@ func (s *checksummer) releaseEntries() { clear(s.logs) }
 func verifyAndStripChecksum(wantIndex uint64, l *raft.Log) (uint32, string) {
 	n := len(l.Extensions) - checksumSize
 	if n < 0 {
-		return 0, "entry has no checksum"
+		return 0, "entry checksum is missing"
 	}
 	stored := binary.LittleEndian.Uint32(l.Extensions[n:])
 	l.Extensions = l.Extensions[:n:n]
@@ -87,9 +87,9 @@ func verifyAndStripChecksum(wantIndex uint64, l *raft.Log) (uint32, string) {
 	}
 	switch {
 	case l.Index != wantIndex:
-		return 0, "there is another entry in its place"
+		return 0, "entry has the wrong index"
 	case entryChecksum(l) != stored:
-		return 0, "entry checksum does not match"
+		return 0, "entry checksum mismatch"
 	}
 	return stored, ""
 }

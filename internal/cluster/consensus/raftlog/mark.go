@@ -93,8 +93,8 @@ func (m *markFile) load() error {
 		}
 	}
 	if m.seq == 0 {
-		return &durable.CorruptionError{Path: m.path, Reason: "neither slot has a valid checksum; " +
-			"it is unknown whether the log has lost its end (remove the file to accept the log as it is)"}
+		return &durable.CorruptionError{Path: m.path, Reason: "both slots have invalid checksums, so the log cannot be " +
+			"checked for truncation; remove the file to accept the log as is"}
 	}
 	return nil
 }
@@ -158,7 +158,7 @@ func (m *markFile) syncLocked() error {
 		return err
 	}
 	if err := m.f.Sync(); err != nil {
-		return fmt.Errorf("flush %s: %w", m.path, err)
+		return fmt.Errorf("fsync %s: %w", m.path, err)
 	}
 	if err := m.rewriteAppliedAfterSync(applied); err != nil {
 		return err

@@ -93,7 +93,7 @@ func (m *Memory) DeleteRange(from, to uint64) error {
 	case to >= last:
 		keep = m.entries[:from-first]
 	default:
-		return fmt.Errorf("log entries %d to %d are in the middle of %d to %d", from, to, first, last)
+		return fmt.Errorf("cannot delete entries %d to %d from the middle of the log (%d to %d)", from, to, first, last)
 	}
 	m.entries = append([]raft.Log(nil), keep...) // a copy, so that the memory of the others is freed
 	m.bytes = 0
@@ -140,7 +140,7 @@ func (m *Memory) GetUint64(key []byte) (uint64, error) {
 		return 0, err
 	}
 	if len(b) != 8 {
-		return 0, fmt.Errorf("stable value %q is no number", key)
+		return 0, fmt.Errorf("stable value %q is not a number", key)
 	}
 	return binary.LittleEndian.Uint64(b), nil
 }

@@ -46,10 +46,10 @@ func openMeta(s *spaceReserve, path string) (*metaFile, error) {
 		return nil, err
 	}
 	if err := json.Unmarshal(b, &m.content); err != nil {
-		return nil, &durable.CorruptionError{Path: path, Reason: "does not decode", Err: err}
+		return nil, &durable.CorruptionError{Path: path, Reason: "cannot decode file", Err: err}
 	}
 	if m.content.Format != metaFormat {
-		return nil, fmt.Errorf("%s has format %d, this version reads %d: run the version that wrote it",
+		return nil, fmt.Errorf("%s uses format %d, but this version supports format %d; run the version that wrote it",
 			path, m.content.Format, metaFormat)
 	}
 	m.found = true

@@ -59,7 +59,7 @@ func (d *Disk) openWAL(allowSealedTail bool) (log *walHandle, err error) {
 	defer func() {
 		// raft-wal slices by lengths it read from disk.
 		if r := recover(); r != nil {
-			err = &durable.CorruptionError{Path: d.walDir(), Reason: fmt.Sprint("log does not open: ", r)}
+			err = &durable.CorruptionError{Path: d.walDir(), Reason: fmt.Sprint("cannot open log: ", r)}
 		}
 		if err != nil {
 			files.closeAll()
@@ -73,7 +73,7 @@ func (d *Disk) openWAL(allowSealedTail bool) (log *walHandle, err error) {
 	if isNonCorruptionOSError(err) || errors.Is(err, errSealed) {
 		return nil, err
 	}
-	return nil, &durable.CorruptionError{Path: d.walDir(), Reason: "log does not open", Err: err}
+	return nil, &durable.CorruptionError{Path: d.walDir(), Reason: "cannot open log", Err: err}
 }
 
 var errSealed = errors.New("the newest segment is full")
@@ -253,7 +253,7 @@ func (d *Disk) verifyReopenedLog(next *walHandle) error {
 	}
 	if newFirst != first || newLast != last {
 		return &durable.CorruptionError{Path: d.walDir(), Index: newLast + 1,
-			Reason: fmt.Sprintf("has entries %d to %d after it was reopened, not %d to %d", newFirst, newLast, first, last)}
+			Reason: fmt.Sprintf("reopened log has entries %d to %d, expected %d to %d", newFirst, newLast, first, last)}
 	}
 	if last == 0 {
 		return nil
@@ -268,7 +268,7 @@ func (d *Disk) verifyReopenedLog(next *walHandle) error {
 		return err
 	}
 	if mark := d.mark.get(); got != want || mark.LogIndex == last && got != mark.LogSum {
-		return &durable.CorruptionError{Path: d.segmentPathFor(last), Index: last, Reason: "entry has changed after the log was reopened"}
+		return &durable.CorruptionError{Path: d.segmentPathFor(last), Index: last, Reason: "entry changed after the log was reopened"}
 	}
 	return nil
 }

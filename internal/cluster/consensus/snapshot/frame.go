@@ -61,7 +61,7 @@ func (h Header) encodeWithPreamble() ([]byte, error) {
 	return append(b, j...), nil
 }
 
-var errFrame = errors.New("not a snapshot frame, or truncated")
+var errFrame = errors.New("snapshot frame is invalid or truncated")
 
 // frameReader reads the state from a frame.
 type frameReader struct {
@@ -130,7 +130,7 @@ func (r *frameReader) verifyTrailer() error {
 		return errFrame
 	}
 	if !bytes.Equal(r.buf, r.hash.Sum(nil)) {
-		return errors.New("snapshot hash does not match")
+		return errors.New("snapshot hash mismatch")
 	}
 	return io.EOF
 }
@@ -142,7 +142,8 @@ func verifyFrame(src io.Reader, want Header) error {
 		return err
 	}
 	if !h.equal(want) {
-		return fmt.Errorf("frame has index %d term %d, meta.json has index %d term %d, or another configuration",
+		return fmt.Errorf("snapshot header (index %d, term %d) does not match the index, term or configuration in meta.json "+
+			"(index %d, term %d)",
 			h.Index, h.Term, want.Index, want.Term)
 	}
 	_, err = io.Copy(io.Discard, r)

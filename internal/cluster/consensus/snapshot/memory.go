@@ -63,7 +63,7 @@ func (m *Memory) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if m.meta == nil || m.meta.ID != id {
-		return nil, nil, fmt.Errorf("no snapshot %q", id)
+		return nil, nil, fmt.Errorf("snapshot %q not found", id)
 	}
 	meta := *m.meta
 	return &meta, io.NopCloser(bytes.NewReader(m.frame)), nil

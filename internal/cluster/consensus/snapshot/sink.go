@@ -95,7 +95,7 @@ func (s *framingSink) Close() error {
 	}
 	s.closed = true
 	if err := s.writeOrVerifyTrailer(); err != nil {
-		return errors.Join(fmt.Errorf("snapshot of index %d: %w", s.header.Index, err), s.SnapshotSink.Cancel())
+		return errors.Join(fmt.Errorf("snapshot at index %d: %w", s.header.Index, err), s.SnapshotSink.Cancel())
 	}
 	if err := s.SnapshotSink.Close(); err != nil {
 		return err

@@ -127,7 +127,7 @@ func (s *Store) quarantineSnapshot(id string, d *durable.CorruptionError) error 
 		return err
 	}
 	if err := os.Rename(filepath.Join(s.dir, id), to); err != nil {
-		return fmt.Errorf("move damaged snapshot away: %w", err)
+		return fmt.Errorf("quarantine corrupt snapshot: %w", err)
 	}
 	if s.c.OnCorrupt != nil {
 		s.c.OnCorrupt(d)
@@ -147,22 +147,22 @@ func (s *Store) verifySnapshot(id string) error {
 	}
 	b, err := os.ReadFile(path)
 	if err != nil {
-		return corruption("not readable", err)
+		return corruption("cannot read file", err)
 	}
 	var meta struct {
 		raft.SnapshotMeta
 		CRC []byte // raft's own checksum of the state
 	}
 	if err := json.Unmarshal(b, &meta); err != nil {
-		return corruption("does not decode", err)
+		return corruption("cannot decode file", err)
 	}
 	if meta.ID != id {
-		return corruption(fmt.Sprintf("names another snapshot, %q", meta.ID), nil)
+		return corruption(fmt.Sprintf("unexpected snapshot ID %q", meta.ID), nil)
 	}
 	path = filepath.Join(s.dir, id, stateName)
 	f, err := os.Open(path)
 	if err != nil {
-		return corruption("not readable", err)
+		return corruption("cannot read file", err)
 	}
 	defer f.Close() // read-only
 	info, err := f.Stat()
@@ -170,14 +170,14 @@ func (s *Store) verifySnapshot(id string) error {
 		return err
 	}
 	if info.Size() != meta.Size {
-		return corruption(fmt.Sprintf("has %d bytes, but %d according to meta.json", info.Size(), meta.Size), nil)
+		return corruption(fmt.Sprintf("file is %d bytes, but meta.json specifies %d", info.Size(), meta.Size), nil)
 	}
 	crc := crc64.New(crc64.MakeTable(crc64.ECMA))
 	if err := verifyFrame(io.TeeReader(f, crc), headerFromMeta(&meta.SnapshotMeta)); err != nil {
-		return corruption("snapshot differs from what was written", err)
+		return corruption("snapshot verification failed", err)
 	}
 	if !bytes.Equal(crc.Sum(nil), meta.CRC) {
-		return corruption("checksum in meta.json is not that of the state", nil)
+		return corruption("state does not match the checksum in meta.json", nil)
 	}
 	return nil
 }

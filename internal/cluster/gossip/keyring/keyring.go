@@ -27,7 +27,7 @@ import (
 func DecodeKey(key string) ([]byte, error) {
 	raw, err := base64.StdEncoding.DecodeString(key)
 	if err != nil {
-		return nil, errors.New("the gossip key is not base64 (generate one with `ctl keygen`)")
+		return nil, errors.New("gossip encryption key is not valid base64; run `ctl keygen` to generate one")
 	}
 	if err := memberlist.ValidateKey(raw); err != nil {
 		return nil, fmt.Errorf("Invalid key: %w", err) //nolint:staticcheck // clients match Consul's text
@@ -47,8 +47,8 @@ func Open(file, key string, log *slog.Logger) (*memberlist.Keyring, error) {
 		switch {
 		case err == nil:
 			if key != "" && !slices.Contains(keys, key) {
-				log.Warn("the key in `encrypt` is not used: the keyring file contains other keys and overrides it",
-					logging.KeyFile, file, "advice", "rotate with the keyring API, or remove the file to use `encrypt`")
+				log.Warn("ignoring the `encrypt` key because the keyring file contains different keys and takes precedence",
+					logging.KeyFile, file, "hint", "rotate keys with the keyring API, or remove the file to use `encrypt`")
 			}
 			return newKeyring(keys)
 		case !errors.Is(err, fs.ErrNotExist):
@@ -73,10 +73,10 @@ func readKeyFile(file string) ([]string, error) {
 	}
 	var keys []string
 	if err := json.Unmarshal(b, &keys); err != nil {
-		return nil, fmt.Errorf("keyring %s is damaged (%w): restore it, or remove it to use the key in `encrypt`", file, err)
+		return nil, fmt.Errorf("keyring %s is corrupt (%w); restore the file, or remove it to use the `encrypt` key", file, err)
 	}
 	if len(keys) == 0 {
-		return nil, fmt.Errorf("keyring %s contains no key: restore it, or remove it to use the key in `encrypt`", file)
+		return nil, fmt.Errorf("keyring %s is empty; restore the file, or remove it to use the `encrypt` key", file)
 	}
 	for i, k := range keys {
 		if _, err := DecodeKey(k); err != nil {

@@ -29,13 +29,13 @@ func TestOpen(t *testing.T) {
 	}{
 		{"the file is created with the configured key", "", redKey, []string{redKey}, []string{redKey}, "", ""},
 		{"the file overrides the configured key", `["` + blueKey + `"]`, redKey, []string{blueKey}, []string{blueKey},
-			"the keyring file contains other keys", ""},
+			"the keyring file contains different keys", ""},
 		{"the file contains the configured key", `["` + blueKey + `","` + redKey + `"]`, redKey,
 			[]string{blueKey, redKey}, []string{blueKey, redKey}, "", ""},
 		{"no key is configured", `["` + blueKey + `"]`, "", []string{blueKey}, []string{blueKey}, "", ""},
 		{"no file and no key", "", "", nil, nil, "", ""},
-		{"a damaged file", `["`, redKey, nil, nil, "", "is damaged"},
-		{"a file without keys", `[]`, redKey, nil, nil, "", "contains no key"},
+		{"a damaged file", `["`, redKey, nil, nil, "", "is corrupt"},
+		{"a file without keys", `[]`, redKey, nil, nil, "", "is empty"},
 		{"a key of a wrong size", `["YWJj"]`, redKey, nil, nil, "", "key 1: Invalid key: key size must be 16, 24 or 32 bytes"},
 	} {
 		t.Run(c.name, func(t *testing.T) {

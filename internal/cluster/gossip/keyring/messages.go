@@ -39,7 +39,7 @@ type Response struct {
 // versions.
 func ParseResponse(b []byte) (a Response, err error) {
 	if len(b) == 0 || b[0] != responseType {
-		return a, errors.New("it is not a response about keys")
+		return a, errors.New("not a keyring response")
 	}
 	n, b, err := msgp.ReadMapHeaderBytes(b[1:])
 	if err != nil {

@@ -28,15 +28,15 @@ var rewrites = []struct {
 	every  bool   // whether every such line is logged, not one in repeatInterval for each host
 }{
 	{"Shutdown without a Leave", "[DEBUG] serf: shutting down without leaving", "", true},
-	{textOtherKey + " the message", "[ERR] memberlist: gossip refused: it is encrypted with a key this agent does not have " +
-		"(compare `encrypt` and the keyring files of both agents)", api.RejectedOtherKey, false},
-	{textNoKeyHere, "[ERR] memberlist: gossip refused: it is encrypted, but this agent has no gossip key " +
-		"(set `encrypt` to the other agents' key)", api.RejectedNoLocalKey, false},
-	{textNoKeyThere, "[ERR] memberlist: gossip refused: it is not encrypted, but this agent has a gossip key " +
-		"(the other agent needs `encrypt`)", api.RejectedNoRemoteKey, false},
-	{"cannot decrypt empty payload", "[ERR] memberlist: gossip refused: empty message", api.RejectedUnreadable, false},
-	{"msg type (", "[ERR] memberlist: gossip refused: unknown message, perhaps encrypted while this agent " +
-		"has no gossip key", api.RejectedUnreadable, false},
+	{textOtherKey + " the message", "[ERR] memberlist: gossip rejected: message is encrypted with an unknown key (compare " +
+		"`encrypt` and the keyring files on both agents)", api.RejectedOtherKey, false},
+	{textNoKeyHere, "[ERR] memberlist: gossip rejected: message is encrypted, but this agent has no gossip encryption key " +
+		"(set `encrypt` to the key that the other agents use)", api.RejectedNoLocalKey, false},
+	{textNoKeyThere, "[ERR] memberlist: gossip rejected: message is not encrypted, but this agent uses gossip encryption (set " +
+		"`encrypt` on the other agent)", api.RejectedNoRemoteKey, false},
+	{"cannot decrypt empty payload", "[ERR] memberlist: gossip rejected: empty message", api.RejectedUnreadable, false},
+	{"msg type (", "[ERR] memberlist: gossip rejected: unknown message type (it may be encrypted, and this agent has no " +
+		"gossip encryption key)", api.RejectedUnreadable, false},
 }
 
 // frequentLines are substrings of lines about rejected members. The libraries log them for every message from such a

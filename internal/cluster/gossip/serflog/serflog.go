@@ -24,7 +24,7 @@ const (
 )
 
 // gossipPorts helps to find the right port for a join.
-const gossipPorts = "gossip has port 8301, and 8302 between datacenters, unless configured otherwise"
+const gossipPorts = "the default gossip ports are 8301 (LAN) and 8302 (WAN)"
 
 // hintedError is a library error with advice on how to fix it.
 type hintedError struct {
@@ -43,19 +43,20 @@ func (e *hintedError) Unwrap() error { return e.err }
 // ExplainJoinError adds advice to a join error. reason is set if the gossip keys differ.
 func ExplainJoinError(err error) (reason string, explained error) {
 	for _, e := range []struct{ text, reason, advice string }{
-		{textOtherKey, api.RejectedOtherKey, "it has another gossip key: compare `encrypt` and the keyring files of both agents"},
-		{textNoKeyHere, api.RejectedNoLocalKey, "it has a gossip key and this agent has none: set `encrypt` here"},
-		{textNoKeyThere, api.RejectedNoRemoteKey, "this agent has a gossip key and that one has none: set `encrypt` there"},
-		{"connection refused", "", "no agent is listening there"},
-		{"received invalid msgType", "", "another service uses this port: " + gossipPorts},
-		{"connection reset by peer", "", "is it the right port? " + gossipPorts},
+		{textOtherKey, api.RejectedOtherKey, "the remote agent uses a different gossip encryption key; compare `encrypt` and " +
+			"the keyring files on both agents"},
+		{textNoKeyHere, api.RejectedNoLocalKey, "the remote agent uses gossip encryption; set `encrypt` on this agent"},
+		{textNoKeyThere, api.RejectedNoRemoteKey, "the remote agent does not use gossip encryption; set `encrypt` on that agent"},
+		{"connection refused", "", "no agent is listening at that address"},
+		{"received invalid msgType", "", "another service is using this port; " + gossipPorts},
+		{"connection reset by peer", "", "check the port; " + gossipPorts},
 	} {
 		if strings.Contains(err.Error(), e.text) {
 			return e.reason, &hintedError{err, e.advice}
 		}
 	}
 	if errors.Is(err, context.DeadlineExceeded) || errors.Is(err, context.Canceled) {
-		return "", errors.New("no response (is the machine up, and is the port open in its firewall?)")
+		return "", errors.New("no response (check that the host is up and that its firewall allows the port)")
 	}
 	return "", err
 }

@@ -18,15 +18,15 @@ func TestExplainJoinError(t *testing.T) {
 		reason, want string
 	}{
 		{"another key", errors.New("x: no installed keys could decrypt the message"), api.RejectedOtherKey,
-			"x: no installed keys could decrypt the message (it has another gossip key: compare `encrypt` and the keyring files of both agents)"},
+			"x: no installed keys could decrypt the message (the remote agent uses a different gossip encryption key; compare `encrypt` and the keyring files on both agents)"},
 		{"no key here", errors.New("remote state is encrypted and encryption is not configured"), api.RejectedNoLocalKey,
-			"remote state is encrypted and encryption is not configured (it has a gossip key and this agent has none: set `encrypt` here)"},
-		{"no listener", errors.New("connect: connection refused"), "", "connect: connection refused (no agent is listening there)"},
+			"remote state is encrypted and encryption is not configured (the remote agent uses gossip encryption; set `encrypt` on this agent)"},
+		{"no listener", errors.New("connect: connection refused"), "", "connect: connection refused (no agent is listening at that address)"},
 		{"the HTTP port", errors.New("received invalid msgType (72), expected pushPullMsg (6) from=10.0.0.1:8500"), "",
-			"received invalid msgType (72), expected pushPullMsg (6) from=10.0.0.1:8500 (another service uses this port: gossip has port 8301, and 8302 between datacenters, unless configured otherwise)"},
+			"received invalid msgType (72), expected pushPullMsg (6) from=10.0.0.1:8500 (another service is using this port; the default gossip ports are 8301 (LAN) and 8302 (WAN))"},
 		{"the server port", errors.New("read: connection reset by peer\n\n"), "", //nolint:revive // as the library returns it
-			"read: connection reset by peer (is it the right port? gossip has port 8301, and 8302 between datacenters, unless configured otherwise)"},
-		{"no response", timeout, "", "no response (is the machine up, and is the port open in its firewall?)"},
+			"read: connection reset by peer (check the port; the default gossip ports are 8301 (LAN) and 8302 (WAN))"},
+		{"no response", timeout, "", "no response (check that the host is up and that its firewall allows the port)"},
 		{"an error that explains itself", other, "", "member refused"},
 	} {
 		reason, err := ExplainJoinError(c.err)

@@ -48,7 +48,7 @@ const (
 	largeWait       = 10 * time.Second
 )
 
-var errMalformed = errors.New("the gossip message is malformed or too large")
+var errMalformed = errors.New("gossip message is malformed or too large")
 
 // inspector rejects the messages that make memberlist or Serf panic, recurse or allocate without a useful bound. They
 // decode in goroutines of their own, where a panic cannot be recovered. Messages that they reject safely are passed on,
@@ -405,7 +405,7 @@ func (c *inspectedConn) acquireLargeStreamSlot() error {
 		c.held <- struct{}{}
 		return nil
 	case <-time.After(largeWait):
-		return errors.New("too many large gossip streams at once")
+		return errors.New("too many concurrent large gossip streams")
 	}
 }
 

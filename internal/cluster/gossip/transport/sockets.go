@@ -40,11 +40,9 @@ func explainListenError(cfg Config, err error) error {
 	cause := probePortAvailable(addr)
 	switch {
 	case errors.Is(cause, syscall.EADDRINUSE):
-		return failure.Newf(failure.Invalid, "gossip address %s is in use%s: stop the other process, "+
-			"or change `bind_addr` or `%s`", addr, cmp.Or(netutil.DescribePortOwner("tcp", addr), netutil.DescribePortOwner("udp", addr)), cfg.PortKey)
+		return failure.Newf(failure.Invalid, "gossip address %s is in use%s; stop the other process, or change `bind_addr` or `%s`", addr, cmp.Or(netutil.DescribePortOwner("tcp", addr), netutil.DescribePortOwner("udp", addr)), cfg.PortKey)
 	case errors.Is(cause, syscall.EADDRNOTAVAIL):
-		return failure.Newf(failure.Invalid, "gossip address %s is not an address of this machine: "+
-			"correct `bind_addr`", addr)
+		return failure.Newf(failure.Invalid, "gossip address %s does not belong to this host; check `bind_addr`", addr)
 	default:
 		return fmt.Errorf("listen on gossip address %s: %w", addr, err)
 	}

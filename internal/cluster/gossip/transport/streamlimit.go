@@ -33,8 +33,8 @@ func (l *streamLimit) acquire(host string) bool {
 	if l.open >= maxStreams || l.byHost[host] >= maxStreamsPerHost {
 		if !l.logged {
 			l.logged = true
-			l.log.Warn("too many gossip connections at once, refusing some", logging.KeyRemote, host,
-				"open", l.open, "open_from_there", l.byHost[host])
+			l.log.Warn("too many concurrent gossip connections, rejecting new ones", logging.KeyRemote, host,
+				"open", l.open, "open_from_host", l.byHost[host])
 		}
 		return false
 	}

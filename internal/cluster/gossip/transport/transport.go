@@ -152,7 +152,7 @@ func (t *Transport) receivePackets() {
 				continue
 			}
 			if err := t.inspect.checkPacket(p.Buf); err != nil {
-				t.cfg.Logger.Debug("dropped a gossip packet", logging.KeyRemote, p.From.String(), logging.KeyError, err)
+				t.cfg.Logger.Debug("dropped gossip packet", logging.KeyRemote, p.From.String(), logging.KeyError, err)
 				continue
 			}
 			select {
@@ -187,7 +187,7 @@ func remoteHost(conn net.Conn) string {
 	return host
 }
 
-var errBlocked = errors.New("not dialled: the agent there is in another cluster, or this agent cannot use its name")
+var errBlocked = errors.New("connection not attempted: the remote agent is in a different cluster, or this agent has a node name conflict")
 
 // WriteToAddress implements memberlist.NodeAwareTransport.
 func (t *Transport) WriteToAddress(b []byte, a memberlist.Address) (time.Time, error) {

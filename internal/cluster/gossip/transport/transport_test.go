@@ -73,7 +73,7 @@ func TestInboundStreamsAreLimited(t *testing.T) {
 		if len(accepted) != maxStreams {
 			t.Fatalf("accepted %d streams, want %d", len(accepted), maxStreams)
 		}
-		if got := strings.Count(out.String(), "too many gossip connections"); got != 1 {
+		if got := strings.Count(out.String(), "too many concurrent gossip connections"); got != 1 {
 			t.Errorf("logged %d times, want once: %s", got, out.String())
 		}
 		for _, c := range accepted {
@@ -210,10 +210,10 @@ func TestOpenExplainsWhyItCannotListen(t *testing.T) {
 		want       string
 	}{
 		{"the port is in use", "127.0.0.1", taken.Addr().(*net.TCPAddr).Port,
-			fmt.Sprintf("gossip address %s is in use%s: stop the other process, or change `bind_addr` or `ports.serf_wan`",
+			fmt.Sprintf("gossip address %s is in use%s; stop the other process, or change `bind_addr` or `ports.serf_wan`",
 				taken.Addr(), netutil.DescribePortOwner("tcp", taken.Addr().String()))},
 		{"an address of another machine", "192.0.2.1", 8302,
-			"gossip address 192.0.2.1:8302 is not an address of this machine: correct `bind_addr`"},
+			"gossip address 192.0.2.1:8302 does not belong to this host; check `bind_addr`"},
 	} {
 		_, err := Open(Config{
 			BindAddr:   c.addr,

@@ -74,10 +74,10 @@ func (b S3) newClient(ctx context.Context) (*s3.Client, error) {
 	}
 	settings, err := config.LoadDefaultConfig(ctx, options...)
 	if err != nil {
-		return nil, fmt.Errorf("read the settings of AWS, or set s3_region and the access key: %w", err)
+		return nil, fmt.Errorf("cannot load the AWS configuration (fix it, or set s3_region and the access key): %w", err)
 	}
 	if _, err := settings.Credentials.Retrieve(ctx); err != nil {
-		return nil, fmt.Errorf("no credentials for %s: set access_key_id and secret_access_key, or give the instance a role: %w", b, err)
+		return nil, fmt.Errorf("no credentials found for %s (set access_key_id and secret_access_key, or assign a role to the instance): %w", b, err)
 	}
 	return s3.NewFromConfig(settings, func(o *s3.Options) {
 		o.UsePathStyle = b.PathStyle
@@ -95,7 +95,7 @@ func (b S3) newClient(ctx context.Context) (*s3.Client, error) {
 func (b S3) withClientAndIdleTimeout(ctx context.Context, do func(ctx context.Context, c *s3.Client, progress func()) error) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	timer := time.AfterFunc(idleTimeout, func() { cancel(fmt.Errorf("%s did not answer for %v", b, idleTimeout)) })
+	timer := time.AfterFunc(idleTimeout, func() { cancel(fmt.Errorf("%s did not respond for %v", b, idleTimeout)) })
 	defer timer.Stop()
 	c, err := b.newClient(ctx)
 	if err == nil {

@@ -280,7 +280,7 @@ func TestInvalidObjectsAreRejected(t *testing.T) {
 		{"PUT acl/policy/" + p1, `{"ID":"` + unknown + `","Name":"p1"}`, `400 Policy ID in URL and payload do not match`},
 		{"PUT acl/policy/" + unknown, `{"Name":"z"}`, `500 cannot find policy ` + unknown},
 		{"PUT acl/policy", `{"Name":"z","Rules":"key \"a\" { policy = \"foo\" }"}`, `500 Invalid key policy: `},
-		{"PUT acl/policy", `{"Name":"z","Rules":"bogus \"a\" { policy = \"deny\" }"}`, `500 Failed to parse ACL rules: At 1:1: there is no resource "bogus"`},
+		{"PUT acl/policy", `{"Name":"z","Rules":"bogus \"a\" { policy = \"deny\" }"}`, `500 Failed to parse ACL rules: At 1:1: unknown resource "bogus"`},
 		{"GET acl/policy/" + unknown, "", `404 Requested policy does not exist: ACL not found`},
 		{"GET acl/policy/name/nope", "", `404 Requested policy does not exist: ACL not found`},
 		{"DELETE acl/policy/" + unknown, "", `404 Cannot find policy to delete`},
@@ -303,7 +303,7 @@ func TestInvalidObjectsAreRejected(t *testing.T) {
 		{"PUT acl/token", `{"SecretID":"` + managementSecret + `"}`, `500 Invalid Token: SecretID is already in use`},
 		{"PUT acl/token", `{"SecretID":"abc"}`, `500 Invalid Token: SecretID - not a valid UUID`},
 		{"PUT acl/token", `{"Local":true,"ServiceIdentities":[{"ServiceName":"a","Datacenters":["dc1"]}]}`, `500 Service identity "a" cannot specify a list of datacenters on a local token`},
-		{"PUT acl/token", `{"TemplatedPolicies":[{"TemplateName":"builtin/service"}]}`, `500 templated policy of this token: builtin/service needs the variable Name`},
+		{"PUT acl/token", `{"TemplatedPolicies":[{"TemplateName":"builtin/service"}]}`, `500 invalid templated policy on this token: builtin/service requires the Name variable`},
 		{"PUT acl/token/" + t1, `{"Local":true}`, `500 Cannot toggle local mode of ` + t1},
 		{"PUT acl/token/" + t1, `{"AccessorID":"` + unknown + `"}`, `400 Token Accessor ID in URL and payload do not match`},
 		{"PUT acl/token/" + t1, `{"SecretID":"` + unknown + `"}`, `500 Changing a token's SecretID is not permitted`},
@@ -340,7 +340,7 @@ func TestAuthorize(t *testing.T) {
 	s.expectResponse(request+"?explain", other, `200 [{"Resource":"key","Segment":"ab","Access":"write","Allow":false,"AccessorID":"`+accessor+
 		`","Policy":"p","Rule":"key_prefix \"a\" { policy = \"read\" }"},{"Resource":"acl","Access":"write","Allow":true,`)
 	s.expectResponse(request, `[{"Resource":"key","Access":"read","AccessorID":"`+api.AnonymousAccessorID+`"}]`, `200 [{"Resource":"key","Access":"read","Allow":false,`)
-	s.expectResponse(request, `[{"Resource":"key","Access":"read","AccessorID":"nope"}]`, `404 There is no token with the accessor ID "nope"`)
+	s.expectResponse(request, `[{"Resource":"key","Access":"read","AccessorID":"nope"}]`, `404 Token with AccessorID "nope" not found`)
 	s.withToken(s.createObject("PUT acl/token", `{"Policies":[{"Name":"p"}]}`, "SecretID"), func() { s.expectResponse(request, other, "403 Permission denied") })
 	s.withToken("unknown", func() { s.expectResponse(request, checks, "403 ACL not found") })
 	s.withToken("", func() {
@@ -456,7 +456,7 @@ func TestTemplates(t *testing.T) {
 	s.expectResponse("GET acl/templated-policy/name/builtin/service", "", `200 {"TemplateName":"builtin/service","Schema":"{`)
 	s.expectResponse("GET acl/templated-policy/name/nope", "", `404 `)
 	s.expectResponse("POST acl/templated-policy/preview/builtin/service", `{"name":"api"}`, `200 {"ID":"`)
-	s.expectResponse("POST acl/templated-policy/preview/builtin/service", `{}`, `400 builtin/service needs the variable Name`)
+	s.expectResponse("POST acl/templated-policy/preview/builtin/service", `{}`, `400 builtin/service requires the Name variable`)
 }
 
 // TestCheckAndSet writes and deletes objects with a stale index and with the current one.
@@ -470,7 +470,7 @@ func TestCheckAndSet(t *testing.T) {
 	} {
 		path := "acl/" + c.kind + "/" + s.createObject("PUT acl/"+c.kind, c.body, c.by)
 		created := s.index
-		s.expectResponse("PUT "+path+"?cas=x", c.body, "400 the parameter cas must be the ModifyIndex")
+		s.expectResponse("PUT "+path+"?cas=x", c.body, `400 invalid cas parameter "x": must be the object's ModifyIndex`)
 		s.expectResponse(fmt.Sprint("PUT ", path, "?cas=", created), c.body, "200 ")
 		s.expectResponse(fmt.Sprint("PUT ", path, "?cas=", created), c.body, "409 ")
 		s.expectResponse(fmt.Sprint("DELETE ", path, "?cas=", created), "", "409 ")

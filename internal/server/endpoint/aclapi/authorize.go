@@ -85,7 +85,7 @@ func (a *aclAPI) authorizerForAccessorID(ctx context.Context, o query.Options, a
 		return nil, err
 	}
 	if found == nil {
-		return nil, failure.Newf(failure.NotFound, "There is no token with the accessor ID %q", accessorID)
+		return nil, failure.Newf(failure.NotFound, "Token with AccessorID %q not found", accessorID)
 	}
 	return a.Authz.Resolve(ctx, found.SecretID)
 }

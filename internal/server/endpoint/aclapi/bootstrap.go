@@ -30,7 +30,8 @@ func newManagementToken(secret, description string) acl.Token {
 // handleBootstrap creates the first management token. It needs no token.
 func (a *aclAPI) handleBootstrap(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
 	if a.IsSecondary() {
-		return nil, failure.Newf(failure.Invalid, "%s: this datacenter has the tokens of the primary one; bootstrap datacenter %s", failure.TextACLDisabled, a.Primary)
+		return nil, failure.Newf(failure.Invalid, "%s: this secondary datacenter replicates its tokens; bootstrap ACLs in the "+
+			"primary datacenter, %s", failure.TextACLDisabled, a.Primary)
 	}
 	var b struct{ BootstrapSecret string }
 	if len(r.Body) > 0 {
@@ -60,7 +61,7 @@ func (a *aclAPI) handleBootstrap(ctx context.Context, r *httpapi.Request) (*http
 	}
 	if reset != 0 {
 		if err := os.Remove(a.resetFilePath()); err != nil {
-			a.Logger.Warn("could not remove the file that permits another bootstrap; remove it", "error", err)
+			a.Logger.Warn("failed to remove the ACL bootstrap reset file; remove it manually", "error", err)
 		}
 	}
 	resp, err := a.readBackTokenResponse(ctx, t.AccessorID)
@@ -97,11 +98,11 @@ func (a *aclAPI) readBootstrapResetIndex() (uint64, error) {
 		return 0, nil
 	}
 	if err != nil {
-		return 0, failure.Newf(failure.Internal, "read the file that permits another bootstrap: %w", err)
+		return 0, failure.Newf(failure.Internal, "read the ACL bootstrap reset file: %w", err)
 	}
 	index, err := strconv.ParseUint(strings.TrimSpace(string(b)), 10, 64)
 	if err != nil {
-		return 0, failure.Newf(failure.Invalid, "the file %s must contain the reset index of the last refusal, a number", a.resetFilePath())
+		return 0, failure.Newf(failure.Invalid, "%s must contain the numeric reset index from the last bootstrap error", a.resetFilePath())
 	}
 	return index, nil
 }
@@ -169,7 +170,7 @@ func (a *aclAPI) createInitialAgentTokens(ctx context.Context) error {
 		}
 		err := a.applyCommand(ctx, acl.TypeToken, &acl.TokenChange{Op: acl.Create, Token: t})
 		if failure.KindOf(err) == failure.Invalid {
-			a.Logger.Error("could not create the token of an agent; correct acl.tokens.initial_agents, or create it with ctl acl token create", "node", node, "error", err)
+			a.Logger.Error("failed to create agent token; fix acl.tokens.initial_agents, or run `ctl acl token create`", "node", node, "error", err)
 		} else if err != nil {
 			return err
 		}

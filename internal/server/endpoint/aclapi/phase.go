@@ -43,18 +43,20 @@ func (a *aclAPI) handleGetRolloutPhase(context.Context, *httpapi.Request) (*http
 
 func (a *aclAPI) handleSetRolloutPhase(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
 	if a.Enabled {
-		return nil, failure.New(failure.Invalid, "access control is enabled by acl.enabled in the configuration of the servers, and has no phases")
+		return nil, failure.New(failure.Invalid, "rollout phases are not available because ACLs are enabled by acl.enabled in "+
+			"the server configuration")
 	}
 	var b phaseJSON
 	if err := r.DecodeBody(&b, true); err != nil {
 		return nil, err
 	}
 	if b.Phase == acl.Off {
-		return nil, failure.New(failure.Invalid, "access control cannot be switched off again; in the phase permissive nothing but access to tokens and snapshots is refused")
+		return nil, failure.New(failure.Invalid, "ACLs cannot be turned off again; use the permissive phase, which denies "+
+			"access only to tokens and snapshots")
 	}
 	tx, _ := a.DB.Read()
 	if last, err := acl.LastBootstrapIndex(tx); err != nil || last == 0 && b.Phase == acl.Enforcing {
-		return nil, cmp.Or(err, failure.New(failure.Invalid, "there is no management token yet: create it first, with ctl acl init or ctl acl bootstrap"))
+		return nil, cmp.Or(err, failure.New(failure.Invalid, "no management token exists yet; run `ctl acl init` or `ctl acl bootstrap` first"))
 	}
 	return successResponse, a.applyCommand(ctx, acl.TypePhase, &acl.PhaseChange{Phase: b.Phase, Start: acl.Start{Time: time.Now().UnixNano()}})
 }

@@ -238,7 +238,8 @@ func (a forwardToPrimaryRules) methodNameFromBindingRule(ctx context.Context, r 
 }
 
 // errLocalTokensDisabled rejects requests that need local tokens.
-var errLocalTokensDisabled = failure.New(failure.Invalid, "Local tokens are disabled: they need acl.enable_token_replication on the servers of this datacenter")
+var errLocalTokensDisabled = failure.New(failure.Invalid, "Local tokens are disabled: set acl.enable_token_replication on the "+
+	"servers in this datacenter")
 
 // checkLocalTokensEnabled returns an error if this datacenter cannot have local tokens.
 func (a *aclAPI) checkLocalTokensEnabled() error {

@@ -85,7 +85,7 @@ type caAPI struct {
 func New(d endpoint.Deps, c Config) endpoint.Endpoint {
 	d.Logger = d.Logger.With(logging.KeyComponent, "agent.ca")
 	a := &caAPI{Deps: d, Config: c}
-	return endpoint.Endpoint{Routes: a.routes(), Tasks: []leader.Task{{Name: "certificate authority", Run: a.runRootMaintenance}}}
+	return endpoint.Endpoint{Routes: a.routes(), Tasks: []leader.Task{{Name: "CA root maintenance", Run: a.runRootMaintenance}}}
 }
 
 func (a *caAPI) routes() []httpapi.Route {
@@ -104,9 +104,9 @@ var errDisabled = failure.New(failure.Invalid, "Connect must be enabled in order
 // noRootError returns the error for requests that arrive before there is a root.
 func (a *caAPI) noRootError() error {
 	if a.IsSecondary() {
-		return failure.Newf(failure.Unavailable, "the certificate authority has no root yet: it comes from the primary datacenter %s, as soon as that can be reached", a.Primary)
+		return failure.Newf(failure.Unavailable, "the CA has no root certificate yet: waiting to replicate it from primary datacenter %s", a.Primary)
 	}
-	return failure.New(failure.Unavailable, "the certificate authority has no root yet: a new leader is about to create it")
+	return failure.New(failure.Unavailable, "the CA has no root certificate yet: waiting for the new leader to create it")
 }
 
 // rootJSON is a root in the format of the public API.
@@ -159,7 +159,7 @@ func (a *caAPI) handleListRoots(ctx context.Context, r *httpapi.Request) (*httpa
 	if v := r.Query.Get("pem"); v != "" {
 		var err error
 		if asPEM, err = strconv.ParseBool(v); err != nil {
-			return nil, failure.Newf(failure.BadRequest, "invalid value %q for pem: it must be true or false", v)
+			return nil, failure.Newf(failure.BadRequest, "invalid value %q for pem: must be true or false", v)
 		}
 	}
 	if a.Disabled {
@@ -258,7 +258,7 @@ func (a *caAPI) handleUpdateConfiguration(ctx context.Context, r *httpapi.Reques
 		return nil, err
 	}
 	if len(body.State) > 0 && !maps.Equal(body.State, caConfig.Settings.ProviderState()) {
-		return nil, failure.New(failure.BadRequest, "State must not be changed: the provider stores none")
+		return nil, failure.New(failure.BadRequest, "State cannot be changed: this provider does not store state")
 	}
 	caConfig.Settings.ForceWithoutCrossSigning = body.ForceWithoutCrossSigning || body.Snake
 	return &httpapi.Response{}, a.updateConfigAndMaybeRotate(ctx, caConfig, body.Rotate)

@@ -311,15 +311,15 @@ func TestConfiguration(t *testing.T) {
 		want       string
 	}{
 		{"an unknown provider", `{"Provider":"x"}`, 500, `could not initialize provider: unknown CA provider "x"`},
-		{"a provider of others", `{"Provider":"vault"}`, 500, `the CA provider "vault" is not supported`},
+		{"a provider of others", `{"Provider":"vault"}`, 500, `CA provider "vault" is not supported`},
 		{"a life too short", `{"Provider":"consul","Config":{"LeafCertTTL":"1m"}}`, 500, "leaf cert TTL must be greater or equal than 1h"},
-		{"a state", `{"Provider":"consul","State":{"a":"b"}}`, 400, "State must not be changed"},
+		{"a state", `{"Provider":"consul","State":{"a":"b"}}`, 400, "State cannot be changed"},
 		{"no JSON", `x`, 400, "Request decode failed"},
 		{"an unknown member", `{"Provider":"consul","Confg":{}}`, 400, `Request decode failed: json: unknown field "Confg"`},
 		{"no body", ``, 400, "Request decode failed"},
 		{"a misspelt setting", `{"Provider":"consul","Config":{"LeafTTL":"72h"}}`, 500, "LeafTTL: unknown"},
-		{"a state that is none", `{"Provider":"consul","Config":{"test_state":{"a":1}}}`, 500, "test_state: a: must be a text, not a number"},
-		{"a root without a key", `{"Provider":"consul","Config":{"RootCert":"x"}}`, 500, "RootCert is given without PrivateKey"},
+		{"a state that is none", `{"Provider":"consul","Config":{"test_state":{"a":1}}}`, 500, "test_state: a: must be a string, not a number"},
+		{"a root without a key", `{"Provider":"consul","Config":{"RootCert":"x"}}`, 500, "RootCert requires PrivateKey"},
 		{"a root that is none", `{"Provider":"consul","Config":{"RootCert":"x","PrivateKey":"y"}}`, 500, "RootCert: no PEM block"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
@@ -501,8 +501,8 @@ func TestSigning(t *testing.T) {
 		{"a service, with the right of a node", "node n1", web, failure.PermissionDenied, "service:write"},
 		{"an agent, with its right", "node n1", node, 0, ""},
 		{"an agent, with the right of another", "node n2", node, failure.PermissionDenied, "node:write"},
-		{"another datacenter", "service web", elsewhere, failure.BadRequest, `its datacenter is "dc2"`},
-		{"another cluster", "service web", foreign, failure.BadRequest, `its trust domain is "x.consul"`},
+		{"another datacenter", "service web", elsewhere, failure.BadRequest, `datacenter "dc2" does not match`},
+		{"another cluster", "service web", foreign, failure.BadRequest, `trust domain "x.consul" does not match`},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			signed, err := s.requestCertificate(c.token, &caapi.SignRequest{CSR: newCSR(t, c.id), Node: "n1"})
@@ -607,12 +607,12 @@ func TestOldRootsArePrunedAndExpiryIsLogged(t *testing.T) {
 		}
 		time.Sleep(760 * time.Hour)
 		synctest.Wait()
-		if !strings.Contains(s.log.String(), "the root certificate expires soon") {
+		if !strings.Contains(s.log.String(), "root certificate expires soon") {
 			t.Error("the end is not announced")
 		}
 		time.Sleep(100 * time.Hour)
 		synctest.Wait()
-		if !strings.Contains(s.log.String(), "has expired: certificates cannot be signed") {
+		if !strings.Contains(s.log.String(), "has expired, cannot sign certificates") {
 			t.Error("the end is not told")
 		}
 		if w := s.doRequest("PUT", "/v1/connect/ca/configuration", `{"Provider":"consul","Rotate":true}`, ""); w.Code != 500 || !strings.Contains(w.Body.String(), "set ForceWithoutCrossSigning") {
@@ -641,7 +641,7 @@ func TestBeforeThereIsARoot(t *testing.T) {
 		t.Errorf("roots %+v", list)
 	}
 	for method, status := range map[string]int{"GET": 500, "PUT": 503} {
-		if w := s.doRequest(method, "/v1/connect/ca/configuration", `{}`, ""); w.Code != status || !strings.Contains(w.Body.String(), "has no root yet") {
+		if w := s.doRequest(method, "/v1/connect/ca/configuration", `{}`, ""); w.Code != status || !strings.Contains(w.Body.String(), "has no root certificate yet") {
 			t.Errorf("%s is answered %d %q", method, w.Code, w.Body)
 		}
 	}

@@ -121,7 +121,7 @@ const maxCrossCerts = 16
 func (a *caAPI) crossSignRoot(ctx context.Context, old *signer.Signer, root *ca.Root) error {
 	now := time.Now()
 	if !now.Before(old.NotAfter()) {
-		return failure.New(failure.Invalid, "the active root has expired and cannot sign the new one: set ForceWithoutCrossSigning")
+		return failure.New(failure.Invalid, "the active root has expired and cannot cross-sign the new root; set ForceWithoutCrossSigning")
 	}
 	serial, err := a.allocateSerial(ctx, "")
 	if err != nil {
@@ -181,9 +181,9 @@ func (a *caAPI) updateConfigAndMaybeRotate(ctx context.Context, caConfig ca.Pars
 		_, err := a.Applier.Apply(ctx, ca.TypeChange, &ca.Change{Settings: s, Root: old.ID})
 		return err
 	case s.RootCert != "" && s.RootCert == caState.Settings.RootCert:
-		return failure.New(failure.Invalid, "Rotate cannot be used with the RootCert that is already active: give another one, or none")
+		return failure.New(failure.Invalid, "Rotate cannot be used with the active RootCert; specify a different RootCert or omit it")
 	case s.RootCert != "" && caConfig.PrivateKey == "":
-		return failure.New(failure.Invalid, "RootCert is given without PrivateKey, which is needed for signing")
+		return failure.New(failure.Invalid, "RootCert requires PrivateKey for signing")
 	}
 	var crossSigner *signer.Signer
 	if !s.ForceWithoutCrossSigning {
@@ -195,7 +195,7 @@ func (a *caAPI) updateConfigAndMaybeRotate(ctx context.Context, caConfig ca.Pars
 	if err != nil {
 		return fmt.Errorf("rotate the root certificate: %w", err)
 	}
-	a.Logger.Info("rotated the root certificate", "root", root.ID, "before", old.ID, "cross_signed", crossSigner != nil)
+	a.Logger.Info("rotated the root certificate", "root", root.ID, "old_root", old.ID, "cross_signed", crossSigner != nil)
 	return nil
 }
 
@@ -231,10 +231,10 @@ func (a *caAPI) rotateNotYetValidRoot(ctx context.Context, tx *store.Txn, r *ca.
 	}
 	log := a.Logger.With("root", r.ID, "valid_from", time.Unix(r.NotBefore, 0).UTC())
 	if caState.Settings.RootCert != "" {
-		log.Error("the root certificate is not valid yet: its certificates are rejected", "do", "check the clock, or set another RootCert")
+		log.Error("root certificate is not valid yet, so certificates it signed will be rejected", "hint", "check the clock, or set a different RootCert")
 		return nil
 	}
-	log.Warn("the root certificate is not valid yet; rotating it", "do", "check the clocks of the servers")
+	log.Warn("root certificate is not valid yet, rotating it", "hint", "check the server clocks")
 	return a.updateConfigAndMaybeRotate(ctx, ca.ParsedConfig{Settings: caState.Settings}, true)
 }
 
@@ -246,7 +246,7 @@ func (a *caAPI) pruneRoots(ctx context.Context, ids []string) error {
 	if _, err := a.Applier.Apply(ctx, ca.TypePrune, &ca.Prune{IDs: ids}); err != nil {
 		return err
 	}
-	a.Logger.Info("deleted root certificates that are no longer needed", "roots", ids)
+	a.Logger.Info("pruned unused root certificates", "roots", ids)
 	return nil
 }
 
@@ -255,12 +255,12 @@ const warnFraction = 10
 
 func (a *caAPI) warnIfExpiring(r *ca.Root, now time.Time) {
 	left := time.Unix(r.NotAfter, 0).Sub(now)
-	const do = "rotate it: ctl connect ca rotate"
+	const do = "rotate it with ctl connect ca rotate"
 	switch {
 	case left <= 0:
-		a.Logger.Error("the root certificate has expired: certificates cannot be signed", "root", r.ID, "expired", time.Unix(r.NotAfter, 0).UTC(), "do", do+" -force-without-cross-signing")
+		a.Logger.Error("root certificate has expired, cannot sign certificates", "root", r.ID, "expired", time.Unix(r.NotAfter, 0).UTC(), "hint", do+" -force-without-cross-signing")
 	case left < time.Duration(r.NotAfter-r.NotBefore)*time.Second/warnFraction:
-		a.Logger.Warn("the root certificate expires soon", "root", r.ID, "expires", time.Unix(r.NotAfter, 0).UTC(), "do", do)
+		a.Logger.Warn("root certificate expires soon", "root", r.ID, "expires", time.Unix(r.NotAfter, 0).UTC(), "hint", do)
 	}
 }
 

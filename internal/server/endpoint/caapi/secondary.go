@@ -49,7 +49,8 @@ func (a *caAPI) handleSignIntermediate(ctx context.Context, r *httpapi.Request) 
 		return nil, failure.Newf(failure.BadRequest, "Request decode failed: %w", err)
 	}
 	if a.IsSecondary() {
-		return nil, failure.Newf(failure.Invalid, "%s is not the primary datacenter: its primary_datacenter is %s; all agents of all datacenters need the same value", a.Datacenter, a.Primary)
+		return nil, failure.Newf(failure.Invalid, "%s is not the primary datacenter (its primary_datacenter is %s); set the "+
+			"same primary_datacenter on all agents in all datacenters", a.Datacenter, a.Primary)
 	}
 	key, err := signer.ParseIntermediateRequest([]byte(body.CSR))
 	if err != nil {
@@ -64,7 +65,7 @@ func (a *caAPI) handleSignIntermediate(ctx context.Context, r *httpapi.Request) 
 	if err != nil {
 		return nil, err
 	}
-	a.Logger.Info("signed the intermediate certificate of another datacenter", "for", body.Datacenter, "serial", serial.Serial)
+	a.Logger.Info("signed intermediate certificate for secondary datacenter", "datacenter", body.Datacenter, "serial", serial.Serial)
 	return &httpapi.Response{Body: intermediateResponse{CertPEM: cert, RootID: signer.Root.ID, Now: now}}, nil
 }
 
@@ -86,7 +87,7 @@ const failureGrace = 15 * time.Second
 // renews the intermediate certificate.
 func (a *caAPI) keepSyncedWithPrimary(ctx context.Context) error {
 	if a.Initial.Settings.RootCert != "" {
-		a.Logger.Warn("connect.ca_config.root_cert is ignored: only the primary datacenter has a root certificate", "primary", a.Primary)
+		a.Logger.Warn("ignoring connect.ca_config.root_cert, which applies only in the primary datacenter", "primary", a.Primary)
 	}
 	syncOnce := func(ctx context.Context, index uint64) (struct{}, uint64, error) {
 		list, newIndex, err := a.fetchPrimaryRoots(ctx, index)
@@ -103,7 +104,7 @@ func (a *caAPI) keepSyncedWithPrimary(ctx context.Context) error {
 		switch {
 		case err == nil:
 			if !lastLogged.IsZero() {
-				a.Logger.Info("following the root certificates of the primary datacenter again", "primary", a.Primary)
+				a.Logger.Info("resumed replicating root certificates from the primary datacenter", "primary", a.Primary)
 			}
 			failingSince, lastLogged = time.Time{}, time.Time{}
 		case failingSince.IsZero():
@@ -120,16 +121,17 @@ func (a *caAPI) keepSyncedWithPrimary(ctx context.Context) error {
 func (a *caAPI) logSyncFailure(err error) {
 	attrs := []any{"primary", a.Primary, logging.KeyError, err}
 	if failure.Is(err, failure.PermissionDenied) {
-		attrs = append(attrs, "do", `give the servers a replication token with operator = "write" (acl.tokens.replication)`)
+		attrs = append(attrs, "hint", `set acl.tokens.replication on the servers to a token with operator = "write"`)
 	}
 	_, signing, ok := TimeUntilExpiry(a.DB, time.Now())
 	switch {
 	case !ok:
-		a.Logger.Warn("cannot get an intermediate certificate from the primary datacenter: no certificates are signed until then; will retry", attrs...)
+		a.Logger.Warn("failed to get an intermediate certificate from the primary datacenter, will retry; cannot sign certificates until then", attrs...)
 	case signing <= 0:
-		a.Logger.Error("the intermediate certificate has expired and the primary datacenter does not renew it: certificates cannot be signed; will retry", attrs...)
+		a.Logger.Error("failed to renew the expired intermediate certificate with the primary datacenter, will retry; cannot "+
+			"sign certificates until then", attrs...)
 	default:
-		a.Logger.Warn("cannot follow the root certificates of the primary datacenter; will retry",
+		a.Logger.Warn("failed to replicate root certificates from the primary datacenter, will retry",
 			append(attrs, "signing_until", time.Now().Add(signing).UTC().Truncate(time.Second))...)
 	}
 }
@@ -182,7 +184,7 @@ func (a *caAPI) adoptRootsAndRenewIntermediate(ctx context.Context, list *rootLi
 		return err
 	}
 	if c.Replaces != c.active.ID {
-		a.Logger.Info("certificates are now signed below the root of the primary datacenter", "primary", a.Primary, "root", c.active.ID)
+		a.Logger.Info("now signing certificates under the primary datacenter's root", "primary", a.Primary, "root", c.active.ID)
 	}
 	return nil
 }
@@ -200,7 +202,7 @@ func (a *caAPI) diffWithPrimary(list *rootList) (c *rootSync, same bool, err err
 		return nil, false, err
 	}
 	if c.Roots, err = list.parseRoots(); err != nil {
-		return nil, false, fmt.Errorf("roots of the datacenter %s: %w", a.Primary, err)
+		return nil, false, fmt.Errorf("root certificates from datacenter %s: %w", a.Primary, err)
 	}
 	c.ClusterID, c.At, c.Settings = strings.TrimSuffix(list.TrustDomain, ".consul"), c.now.Unix(), a.Initial.Settings
 	if caState != nil {
@@ -262,7 +264,7 @@ func (l *rootList) parseRoots() ([]ca.Root, error) {
 		rows = append(rows, *row)
 	}
 	if !hasActive || l.TrustDomain == "" {
-		return nil, failure.New(failure.Unavailable, "there is no active one yet")
+		return nil, failure.New(failure.Unavailable, "no active root yet")
 	}
 	return rows, nil
 }
@@ -300,7 +302,8 @@ func (a *caAPI) renewIntermediate(ctx context.Context, c *rootSync) error {
 		return err
 	}
 	if err := signer.CheckValidity(root, c.now); err != nil {
-		return failure.Newf(failure.Unavailable, "the root certificate of the datacenter %s cannot be used: %w, and the clock of this server shows %s: compare the clocks",
+		return failure.Newf(failure.Unavailable, "cannot use the root certificate from datacenter %s: %w; this server's time "+
+			"is %s, so check for clock skew",
 			a.Primary, err, c.now.UTC().Format(time.RFC3339))
 	}
 	key, keyText, err := signer.NewKey(c.Settings.KeyType, c.Settings.KeyBits)
@@ -317,7 +320,7 @@ func (a *caAPI) renewIntermediate(ctx context.Context, c *rootSync) error {
 		return fmt.Errorf("request an intermediate certificate: %w", client.StripStatus(err))
 	}
 	if signed.RootID != c.active.ID {
-		return failure.Newf(failure.Conflict, "the root certificate of the datacenter %s was rotated in the meantime: try again", a.Primary)
+		return failure.Newf(failure.Conflict, "the root certificate in datacenter %s was rotated during the request; try again", a.Primary)
 	}
 	cert, err := signer.ParseCertificate(signed.CertPEM)
 	if err == nil {
@@ -328,7 +331,7 @@ func (a *caAPI) renewIntermediate(ctx context.Context, c *rootSync) error {
 	}
 	a.warnOnClockSkew(signed.Now, c.now)
 	c.active.Signing, c.active.SigningKeyID, c.Key = signed.CertPEM, ca.KeyID(cert.SubjectKeyId), keyText
-	a.Logger.Info("received an intermediate certificate from the primary datacenter", "primary", a.Primary, "until", cert.NotAfter.UTC().Format(time.RFC3339))
+	a.Logger.Info("received an intermediate certificate from the primary datacenter", "primary", a.Primary, "expires", cert.NotAfter.UTC().Format(time.RFC3339))
 	return a.crossSignPrimaryRoot(ctx, c)
 }
 
@@ -341,8 +344,9 @@ func (a *caAPI) warnOnClockSkew(primaryTime, now time.Time) {
 	if behind := time.Until(primaryTime); ahead <= maxClockSkew && behind <= maxClockSkew {
 		return
 	}
-	a.Logger.Warn("the clock of this server differs from that of the primary datacenter: certificates signed by the server that is ahead are not valid yet for the others",
-		"primary", a.Primary, "ahead", ahead.Round(time.Second), "do", "synchronise the clocks of all servers")
+	a.Logger.Warn("clock skew detected between this server and the primary datacenter; certificates signed by the server that "+
+		"is ahead are not yet valid on the others",
+		"primary", a.Primary, "ahead", ahead.Round(time.Second), "hint", "synchronize the clocks on all servers")
 }
 
 // crossSignPrimaryRoot signs the primary's root with the root that this datacenter had before it joined, so that
@@ -381,7 +385,7 @@ func (a *caAPI) updateSecondaryConfiguration(ctx context.Context, caState *ca.Co
 	}
 	list, _, err := a.fetchPrimaryRoots(ctx, 0)
 	if err != nil {
-		return fmt.Errorf("the datacenter %s must sign another intermediate certificate: %w", a.Primary, client.StripStatus(err))
+		return fmt.Errorf("cannot get a new intermediate certificate from datacenter %s: %w", a.Primary, client.StripStatus(err))
 	}
 	return a.adoptRootsAndRenewIntermediate(ctx, list, &s)
 }
@@ -399,6 +403,6 @@ func (a *caAPI) promoteToPrimary(ctx context.Context, caState *ca.Config, crossS
 	if err != nil {
 		return fmt.Errorf("create a root certificate for the new primary datacenter: %w", err)
 	}
-	a.Logger.Info("this datacenter is the primary one now: created a root certificate", "root", root.ID, "before", old.ID, "cross_signed", crossSigner != nil)
+	a.Logger.Info("created a root certificate because this datacenter is now the primary", "root", root.ID, "old_root", old.ID, "cross_signed", crossSigner != nil)
 	return nil
 }

@@ -161,11 +161,11 @@ func TestSecondaryDatacenterWithoutThePrimary(t *testing.T) {
 		if err := verifyLeaf(t, two.mustSign(two.webServiceID()), one.listRoots().Roots[0].RootCert); err != nil {
 			t.Error(err)
 		}
-		if log := two.log.String(); !strings.Contains(log, "cannot follow the root certificates") || !strings.Contains(log, "signing_until=") || strings.Count(log, "level=WARN") > 2 {
+		if log := two.log.String(); !strings.Contains(log, "failed to replicate root certificates") || !strings.Contains(log, "signing_until=") || strings.Count(log, "level=WARN") > 2 {
 			t.Errorf("log:\n%s", log)
 		}
 		w := two.doRequest("PUT", "/v1/connect/ca/configuration", `{"Provider":"consul","Rotate":true}`, "")
-		if w.Code != 500 || !strings.Contains(w.Body.String(), "the datacenter dc1 must sign another intermediate certificate") {
+		if w.Code != 500 || !strings.Contains(w.Body.String(), "cannot get a new intermediate certificate from datacenter dc1") {
 			t.Errorf("another intermediate without the primary datacenter: %d %s", w.Code, w.Body)
 		}
 		time.Sleep(intermediateTTL)
@@ -173,7 +173,7 @@ func TestSecondaryDatacenterWithoutThePrimary(t *testing.T) {
 		if _, err := two.requestCertificate("", &caapi.SignRequest{CSR: newCSR(t, two.webServiceID())}); !failure.Is(err, failure.Unavailable) || !strings.Contains(err.Error(), "the intermediate certificate expired at") {
 			t.Errorf("signing with an expired intermediate: %v", err)
 		}
-		if !strings.Contains(two.log.String(), "the intermediate certificate has expired") {
+		if !strings.Contains(two.log.String(), "failed to renew the expired intermediate certificate") {
 			t.Error("the log does not contain that the intermediate has expired")
 		}
 		b.unreachable.Store(false)
@@ -327,12 +327,12 @@ func TestIntermediateSigningAuthorization(t *testing.T) {
 			change func(*setup)
 			log    string // "" if the datacenter gets one
 		}{
-			{"without a replication token", asSecondary(b, ""), "give the servers a replication token with operator"},
+			{"without a replication token", asSecondary(b, ""), "set acl.tokens.replication on the servers to a token with operator"},
 			{"with a replication token", asSecondary(b, "operator"), ""},
 			{"from a datacenter that is none", func(s *setup) {
 				asSecondary(&wanLink{primary: two}, "operator")(s)
 				s.Datacenter, s.Primary = "dc3", "dc2"
-			}, "dc2 is not the primary datacenter: its primary_datacenter is dc1"},
+			}, "dc2 is not the primary datacenter (its primary_datacenter is dc1)"},
 		} {
 			s := newTestServer(t, c.change)
 			stop := s.startLeaderTask()
@@ -368,7 +368,7 @@ func TestClockBehindPrimary(t *testing.T) {
 		defer two.startLeaderTask()()
 		time.Sleep(time.Minute)
 		synctest.Wait()
-		if len(two.listRoots().Roots) != 0 || !strings.Contains(two.log.String(), "it is not valid before") || !strings.Contains(two.log.String(), "compare the clocks") {
+		if len(two.listRoots().Roots) != 0 || !strings.Contains(two.log.String(), "certificate is not valid before") || !strings.Contains(two.log.String(), "check for clock skew") {
 			t.Errorf("roots %+v, log:\n%s", two.listRoots(), two.log.String())
 		}
 		time.Sleep(time.Hour)
@@ -387,7 +387,7 @@ func TestClockSkewIsLogged(t *testing.T) {
 			defer one.startLeaderTask()()
 			two := newTestServer(t, asSecondary(&wanLink{primary: one, clockSkew: skew}, ""))
 			defer two.startLeaderTask()()
-			if log := two.log.String(); !strings.Contains(log, want) || strings.Contains(log, "differs from that of the primary") != (want != "") {
+			if log := two.log.String(); !strings.Contains(log, want) || strings.Contains(log, "clock skew detected") != (want != "") {
 				t.Errorf("difference %v: log:\n%s", skew, log)
 			}
 			if err := verifyLeaf(t, two.mustSign(two.webServiceID()), one.listRoots().Roots[0].RootCert); err != nil {

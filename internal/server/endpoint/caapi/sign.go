@@ -80,9 +80,10 @@ func (a *caAPI) Sign(ctx context.Context, token string, req *SignRequest) (*Sign
 	}
 	switch id, domain := csr.Identity, spiffe.TrustDomainFor(caState.ClusterID); {
 	case id.TrustDomain != domain:
-		return nil, failure.Newf(failure.BadRequest, "certificate signing request: its trust domain is %q, that of this cluster is %q", id.TrustDomain, domain)
+		return nil, failure.Newf(failure.BadRequest, "certificate signing request: trust domain %q does not match this "+
+			"cluster's trust domain %q", id.TrustDomain, domain)
 	case id.Datacenter != a.Datacenter:
-		return nil, failure.Newf(failure.BadRequest, "certificate signing request: its datacenter is %q, this one is %q", id.Datacenter, a.Datacenter)
+		return nil, failure.Newf(failure.BadRequest, "certificate signing request: datacenter %q does not match the local datacenter %q", id.Datacenter, a.Datacenter)
 	}
 	if csr.Identity.Kind == spiffe.Service {
 		err = authz.Require(ctx, a.Authz, token, authz.Service, csr.Identity.Name, authz.Write)
@@ -108,7 +109,7 @@ const maxNodeBytes = 512
 // authorizeAgentCert requires node:write on node, and on the catalog node that has this ID.
 func (a *caAPI) authorizeAgentCert(ctx context.Context, token, node, nodeID string) error {
 	if len(node) > maxNodeBytes {
-		return failure.Newf(failure.BadRequest, "Node has %d bytes, the limit is %d", len(node), maxNodeBytes)
+		return failure.Newf(failure.BadRequest, "Node is too long (%d bytes, limit %d)", len(node), maxNodeBytes)
 	}
 	if err := authz.Require(ctx, a.Authz, token, authz.Node, node, authz.Write); err != nil {
 		return err
@@ -121,7 +122,7 @@ func (a *caAPI) authorizeAgentCert(ctx context.Context, token, node, nodeID stri
 	auth, err := a.Authz.Resolve(ctx, token)
 	if err == nil && !auth.Allow(authz.Node, owner.Node, authz.Write) {
 		// The message does not name that node, because the token may not be allowed to read it.
-		err = failure.Newf(failure.PermissionDenied, "%s: the node ID %s belongs to another node", failure.TextPermissionDenied, nodeID)
+		err = failure.Newf(failure.PermissionDenied, "%s: node ID %s belongs to another node", failure.TextPermissionDenied, nodeID)
 	}
 	return err
 }
@@ -136,7 +137,7 @@ func (a *caAPI) signLeaf(ctx context.Context, req *signer.Request) (*SignRespons
 	if err != nil {
 		return nil, err
 	}
-	a.Logger.Debug("certificate signed", "identity", req.Identity.String(), "serial", leaf.Serial, "until", leaf.NotAfter)
+	a.Logger.Debug("signed certificate", "identity", req.Identity.String(), "serial", leaf.Serial, "expires", leaf.NotAfter)
 	return &SignResponse{
 		CertPEM: leaf.PEM, SerialNumber: leaf.Serial, URI: req.Identity.String(), RootID: signer.Root.ID,
 		ValidAfter: leaf.NotBefore, ValidBefore: leaf.NotAfter, CreateIndex: serial.Index, ModifyIndex: serial.Index,
@@ -168,7 +169,7 @@ func (a *caAPI) allocateSerial(ctx context.Context, rootID string) (ca.Allocated
 	}
 	serial, ok := v.(ca.AllocatedSerial)
 	if !ok {
-		return ca.AllocatedSerial{}, failure.Newf(failure.Internal, "taking a serial number gave a %T", v)
+		return ca.AllocatedSerial{}, failure.Newf(failure.Internal, "allocate serial number: unexpected result type %T", v)
 	}
 	return serial, nil
 }
@@ -204,7 +205,8 @@ func (a *caAPI) signerForRoot(tx *store.Txn, root *ca.Root) (*signer.Signer, err
 		return nil, err
 	}
 	if key == nil || key.RootID != root.ID {
-		return nil, failure.Newf(failure.Internal, "the state contains no private key for the active root %s: rotate it (ctl connect ca rotate -force-without-cross-signing)", root.ID)
+		return nil, failure.Newf(failure.Internal, "private key for active root %s not found; run `ctl connect ca rotate "+
+			"-force-without-cross-signing` to replace the root", root.ID)
 	}
 	signer, err := signer.NewSigner(root, key.PEM)
 	if err != nil {

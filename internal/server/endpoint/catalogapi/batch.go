@@ -29,7 +29,7 @@ const batchConcurrency = 64
 // maxChanges limits the writes in a batch, and thus the errors in its response.
 const maxChanges = 1024
 
-var errOneChange = failure.New(failure.BadRequest, `Each change must be one of {"Register": …} and {"Deregister": …}`)
+var errOneChange = failure.New(failure.BadRequest, `Each change must be either {"Register": …} or {"Deregister": …}`)
 
 // handleApplyBatch applies independent writes separately and in any order, so that they share one request to the leader
 // and one fsync of its log. The response has null for each successful write and an error for each failed one. If the
@@ -40,7 +40,7 @@ func (a *catalogAPI) handleApplyBatch(ctx context.Context, r *httpapi.Request) (
 		return nil, err
 	}
 	if len(changes) > maxChanges {
-		return nil, failure.Newf(failure.TooLarge, "The request has more than %d changes: send them in several requests", maxChanges)
+		return nil, failure.Newf(failure.TooLarge, "Request contains more than %d changes; split it into multiple requests", maxChanges)
 	}
 	for i := range changes {
 		if (changes[i].Register == nil) == (changes[i].Deregister == nil) {

@@ -22,10 +22,10 @@ func TestBatch(t *testing.T) {
 		{"none", `[]`, 200, "[]", `{"old":[]}`},
 		{"two", `[{"Register":{"Node":"n1","SkipNodeUpdate":true,"Service":{"Service":"a"},"Checks":[{"CheckID":"c","ServiceID":"a"}]}},{"Register":{"Node":"n1","SkipNodeUpdate":true,"Service":{"Service":"b"}}}]`, 200, "[null,null]", `{"a":[],"b":[],"old":[]}`},
 		{"one is refused, the others are made", `[{"Register":{"Node":"n1","SkipNodeUpdate":true,"Service":{"Service":"a"}}},{"Register":{"Node":"n1","SkipNodeUpdate":true,"Service":{"Service":"Consul"}}},{"Register":{"Node":"n1","SkipNodeUpdate":true,"Check":{"CheckID":"c","ServiceID":"no"}}},{"Deregister":{"Node":"n1","ServiceID":"old"}}]`,
-			200, `[null,{"Status":400,"Text":"The service \"consul\" is reserved: the leader registers each server with this name"},{"Status":500,"Text":"Unknown service ID 'no' for check ID 'c'"},null]`, `{"a":[]}`},
+			200, `[null,{"Status":400,"Text":"The service name \"consul\" is reserved for servers, which the leader registers automatically"},{"Status":500,"Text":"Unknown service ID 'no' for check ID 'c'"},null]`, `{"a":[]}`},
 		{"another datacenter", `[{"Deregister":{"Node":"n1","ServiceID":"old","Datacenter":"dc9"}}]`, 200, `[{"Status":500,"Text":"` + failure.TextNoPath + `"}]`, `{"old":[]}`},
-		{"neither", `[{"Register":{"Node":"n1","Service":{"Service":"a"}}},{}]`, 400, `Each change must be one of {"Register": …} and {"Deregister": …}`, `{"old":[]}`},
-		{"both", `[{"Register":{"Node":"n1"},"Deregister":{"Node":"n1"}}]`, 400, `Each change must be one of {"Register": …} and {"Deregister": …}`, `{"old":[]}`},
+		{"neither", `[{"Register":{"Node":"n1","Service":{"Service":"a"}}},{}]`, 400, `Each change must be either {"Register": …} or {"Deregister": …}`, `{"old":[]}`},
+		{"both", `[{"Register":{"Node":"n1"},"Deregister":{"Node":"n1"}}]`, 400, `Each change must be either {"Register": …} or {"Deregister": …}`, `{"old":[]}`},
 		{"an unknown member", `[{"Register":{"Node":"n1","Foo":1}}]`, 400, `Request decode failed: json: unknown field "Foo"`, `{"old":[]}`},
 		{"no list", `{}`, 400, "Request decode failed: json: cannot unmarshal object into Go value of type []catalogapi.batchChange", `{"old":[]}`},
 	} {

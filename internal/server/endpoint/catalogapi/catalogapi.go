@@ -65,7 +65,7 @@ type catalogAPI struct {
 // New returns the catalog endpoint. Nodes are registered in d.Datacenter.
 func New(d endpoint.Deps, c Config) endpoint.Endpoint {
 	a := &catalogAPI{Deps: d, Config: c}
-	return endpoint.Endpoint{Routes: a.routes(), Tasks: []leader.Task{{Name: "removed services", Run: a.reapRemovalRecords}}, Topics: streamTopics()}
+	return endpoint.Endpoint{Routes: a.routes(), Tasks: []leader.Task{{Name: "deregistration record cleanup", Run: a.reapRemovalRecords}}, Topics: streamTopics()}
 }
 
 func (a *catalogAPI) routes() []httpapi.Route {
@@ -109,7 +109,7 @@ var (
 	errMissingNode    = failure.New(failure.BadRequest, failure.TextMissingNode)
 	errMissingService = failure.New(failure.BadRequest, failure.TextMissingService)
 	errMissingState   = failure.New(failure.BadRequest, "Missing check state")
-	errPeerAndGroup   = failure.New(failure.BadRequest, "Cannot specify both ?peer and a sameness group: ask for one of them")
+	errPeerAndGroup   = failure.New(failure.BadRequest, "Cannot specify both ?peer and a sameness group")
 )
 
 func (a *catalogAPI) handleListDatacenters(context.Context, *httpapi.Request) (*httpapi.Response, error) {

@@ -57,7 +57,7 @@ func parseHealthRow(text []byte) (catalog.Health, error) {
 		return catalog.Health{}, err
 	}
 	if shape.Node == nil || shape.Service == nil {
-		return catalog.Health{}, fmt.Errorf("the node or the service is missing")
+		return catalog.Health{}, fmt.Errorf("missing node or service")
 	}
 	service, err := shape.Service.toService()
 	if err != nil {

@@ -24,7 +24,7 @@ const maxChecks = 2048
 
 func isReservedService(service string) bool { return strings.EqualFold(service, api.ConsulService) }
 
-var errReserved = failure.New(failure.BadRequest, `The service "consul" is reserved: the leader registers each server with this name`)
+var errReserved = failure.New(failure.BadRequest, `The service name "consul" is reserved for servers, which the leader registers automatically`)
 
 // Request bodies for register and deregister. Public API fields that have no effect here are accepted and ignored, so
 // that clients can send back what they have read.
@@ -173,7 +173,7 @@ func (a *catalogAPI) newCaller(ctx context.Context, r *httpapi.Request) (*caller
 }
 
 // errOtherAgent marks the errors of checkNodeOwnership.
-var errOtherAgent = errors.New("if both run, set another node_name on one of them and restart it")
+var errOtherAgent = errors.New("if both agents are running, change node_name on one of them and restart it")
 
 // checkNodeOwnership rejects an agent's writes to a node that belongs to another agent. Otherwise the second of two
 // hosts with the same name would register its services on the first one's node, and remove the first one's services.
@@ -208,9 +208,9 @@ func (a *catalogAPI) checkNodeOwnership(ctx context.Context, c *caller, nodeName
 	}
 	other := "another agent"
 	if c.auth.Allow(authz.Node, nodeName, authz.Read) {
-		other = "the agent at " + address + " with the node id " + id
+		other = "the agent at " + address + " with node ID " + id
 	}
-	return failure.Newf(failure.Conflict, "the node %s is %s, not the one with the node id %s: %w", nodeName, other, callerID, errOtherAgent)
+	return failure.Newf(failure.Conflict, "node %s belongs to %s, not to the agent with node ID %s; %w", nodeName, other, callerID, errOtherAgent)
 }
 
 // handleGetGossipMember returns the leader's view of the named gossip member. An agent that finds its node name
@@ -225,7 +225,7 @@ func (a *catalogAPI) handleGetGossipMember(ctx context.Context, r *httpapi.Reque
 		member.ID, member.Address, member.Alive = a.Member(name)
 	}
 	if member.Address == "" {
-		return nil, failure.Newf(failure.NotFound, "the gossip pool has no agent with the name %q", name)
+		return nil, failure.Newf(failure.NotFound, "agent %q not found in the gossip pool", name)
 	}
 	return &httpapi.Response{Body: member}, nil
 }
@@ -275,7 +275,7 @@ func (a *catalogAPI) authorizeAndRegister(ctx context.Context, c *caller, body *
 
 // errJoining replaces the denial for a token that can write a service but not create its node, if the leader is about
 // to create that node. Agents retry a denied write only on their next full sync, but retry this error soon.
-var errJoining = failure.New(failure.Unavailable, "the leader has not registered the agent's node yet: retry the request")
+var errJoining = failure.New(failure.Unavailable, "the leader has not registered the agent's node yet; retry the request")
 
 // isJoiningAgent reports whether the caller is the agent of a live gossip member whose node is not in the catalog yet.
 func (a *catalogAPI) isJoiningAgent(c *caller, node string) bool {
@@ -352,7 +352,7 @@ func (b *registerBody) toRegistration(datacenter string) (*catalog.Registration,
 		return nil, failure.Newf(failure.Invalid, "Bad node ID: %q is not a UUID", b.ID)
 	}
 	if len(b.Checks) > maxChecks {
-		return nil, failure.Newf(failure.TooLarge, "Checks has more than %d checks: send them in several registrations", maxChecks)
+		return nil, failure.Newf(failure.TooLarge, "Checks contains more than %d checks; split them across multiple registrations", maxChecks)
 	}
 	reg := &catalog.Registration{
 		Node: catalog.Node{
@@ -427,7 +427,7 @@ func (b *serviceBody) toService() (*catalog.Service, error) {
 	if countKeysIgnoringCase(fields, "DestinationServiceName") > 1 {
 		// The last one wins, and the fields are stored in a different order: readers would see a destination other than
 		// the authorized one.
-		return nil, failure.New(failure.BadRequest, "Request decode failed: Proxy has DestinationServiceName more than once")
+		return nil, failure.New(failure.BadRequest, "Request decode failed: duplicate DestinationServiceName in Proxy")
 	}
 	s.Destination = known.DestinationServiceName
 	for field, empty := range map[string]string{"Mode": `""`, "MeshGateway": "{}", "Expose": "{}"} {

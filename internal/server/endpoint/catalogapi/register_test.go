@@ -17,7 +17,7 @@ import (
 )
 
 func TestRegister(t *testing.T) {
-	const reserved = `The service "consul" is reserved: the leader registers each server with this name`
+	const reserved = `The service name "consul" is reserved for servers, which the leader registers automatically`
 	for _, c := range []struct {
 		name, path, body string
 		status           int
@@ -36,7 +36,7 @@ func TestRegister(t *testing.T) {
 		{"an address for all", "register", `{"Node":"n9","Address":"a","Service":{"Service":"x","Address":"0.0.0.0"}}`, 500, "Invalid service address"},
 		{"a port that is none", "register", `{"Node":"n9","Address":"a","Service":{"Service":"x","Port":65536}}`, 500, "Invalid service port 65536"},
 		{"a proxy of nothing", "register", `{"Node":"n9","Address":"a","Service":{"Kind":"connect-proxy","Service":"x"}}`, 500, "Proxy.DestinationServiceName must be non-empty for Connect proxy services"},
-		{"a zero byte in a name", "register", `{"Node":"n\u0000","Address":"a"}`, 500, "Node names and ids must not contain a zero byte"},
+		{"a zero byte in a name", "register", `{"Node":"n\u0000","Address":"a"}`, 500, "Node names and IDs must not contain null bytes"},
 		{"a check of no service", "register", `{"Node":"n9","Address":"a","Service":{"Service":"x"},"Check":{"CheckID":"c","ServiceID":"y"}}`, 500, "Unknown service ID 'y' for check ID 'c'"},
 		{"a check of another node", "register", `{"Node":"n9","Address":"a","Service":{"Service":"x"},"Check":{"CheckID":"c","Node":"n1"}}`, 500, `check node "n1" does not match node "n9"`},
 		{"a check without a name", "register", `{"Node":"n9","Address":"a","Checks":[{"Status":"passing"}]}`, 500, "Must provide check ID or name"},
@@ -186,7 +186,7 @@ func TestAgentsWriteOnlyToOwnNode(t *testing.T) {
 				}
 				before := dumpInstances(t, db)
 				w := doRequest(mux, http.MethodPut, "/v1/"+path+"?origin=agent&node-id="+c.from, body)
-				if w.Code != c.status || c.status == 409 && !strings.Contains(w.Body.String(), "is the agent at 10.0.0.5") {
+				if w.Code != c.status || c.status == 409 && !strings.Contains(w.Body.String(), "belongs to the agent at 10.0.0.5") {
 					t.Errorf("%s: got %d %s, want %d", path, w.Code, w.Body, c.status)
 				}
 				if c.status == 409 && dumpInstances(t, db) != before {

@@ -56,7 +56,7 @@ func (a *catalogAPI) handleListCriticalChecks(ctx context.Context, r *httpapi.Re
 	if text := r.Query.Get("for"); text != "" {
 		var err error
 		if minDuration, err = time.ParseDuration(text); err != nil || minDuration < 0 {
-			return nil, failure.Newf(failure.BadRequest, "Invalid value %q for ?for: it is a duration such as 1h", text)
+			return nil, failure.Newf(failure.BadRequest, "Invalid value %q for ?for: must be a duration such as 1h", text)
 		}
 	}
 	auth, err := a.Authz.Resolve(ctx, r.Options.Token)

@@ -35,9 +35,9 @@ func parseTopic(name string) (stream.Topic, bool, error) {
 	case !has || kind != "checks" && kind != "service" && kind != "node":
 		return stream.Topic{}, false, nil
 	case kind == "checks":
-		return stream.Topic{}, true, failure.Newf(failure.BadRequest, "topic %q does not exist: use checks or checks:failing", name)
+		return stream.Topic{}, true, failure.Newf(failure.BadRequest, "unknown topic %q: use checks or checks:failing", name)
 	case arg == "":
-		return stream.Topic{}, true, failure.Newf(failure.BadRequest, "topic %q: the name after the colon is missing", name)
+		return stream.Topic{}, true, failure.Newf(failure.BadRequest, "topic %q: missing name after the colon", name)
 	case kind == "service":
 		return serviceTopic(name, arg), true, nil
 	}

@@ -14,7 +14,7 @@ func (a *configEntryAPI) ensureBootstrapEntries(ctx context.Context) error {
 	for {
 		entries, changed := a.Bootstrap.Watch()
 		if len(entries) > 0 && a.IsSecondary() {
-			a.Logger.Warn("config_entries.bootstrap has an effect only in the primary datacenter", "primary", a.Primary)
+			a.Logger.Warn("ignoring config_entries.bootstrap, which applies only in the primary datacenter", "primary", a.Primary)
 			entries = nil
 		}
 		if err := a.createMissingEntries(ctx, entries); err != nil {
@@ -48,7 +48,7 @@ func (a *configEntryAPI) createMissingEntries(ctx context.Context, entries []ent
 		}
 		for i, e := range rejected {
 			kind, name := e.Key()
-			a.Logger.Warn("cannot create a configuration entry from config_entries.bootstrap", "kind", kind, "name", name, "error", reasons[i])
+			a.Logger.Warn("failed to create config entry from config_entries.bootstrap", "kind", kind, "name", name, "error", reasons[i])
 		}
 		return nil
 	}
@@ -64,7 +64,7 @@ func (a *configEntryAPI) createEntryIfMissing(ctx context.Context, e entry.Entry
 	var none uint64
 	created, err := a.Writer.Write(ctx, &configentry.Proposal{Kind: kind, Name: name, Entry: e, Index: &none})
 	if created && err == nil {
-		a.Logger.Info("created a configuration entry from config_entries.bootstrap", "kind", kind, "name", name)
+		a.Logger.Info("created config entry from config_entries.bootstrap", "kind", kind, "name", name)
 	}
 	return err
 }

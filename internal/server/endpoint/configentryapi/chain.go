@@ -20,7 +20,8 @@ import (
 
 var (
 	errDisabled = failure.New(failure.Invalid, "Connect must be enabled in order to use this endpoint")
-	errNoRoot   = failure.New(failure.Unavailable, "the certificate authority has no root yet, whose domain is a part of the response: a new leader is about to create it")
+	errNoRoot   = failure.New(failure.Unavailable, "the trust domain is unknown because the CA has no root certificate yet: "+
+		"waiting for the new leader to create it")
 )
 
 // handleGetDiscoveryChain compiles the discovery chain of a service.

@@ -50,7 +50,7 @@ func New(d endpoint.Deps, c Config) endpoint.Endpoint {
 	a := &configEntryAPI{d, c}
 	return endpoint.Endpoint{
 		Routes: a.routes(),
-		Tasks:  []leader.Task{{Name: "configuration entries", Run: a.ensureBootstrapEntries}},
+		Tasks:  []leader.Task{{Name: "config entry bootstrap", Run: a.ensureBootstrapEntries}},
 		Shared: a.replicationSpec(),
 	}
 }
@@ -181,7 +181,7 @@ func unknownKeyHint(e *entry.UnknownKeyError) string {
 	if len(similar) > 0 {
 		return "did you mean " + strings.Join(similar, " or ") + "?"
 	}
-	return "possible are " + strings.Join(e.Known, ", ")
+	return "valid keys are " + strings.Join(e.Known, ", ")
 }
 
 // parseAndAuthorizeProposal returns the entry in the request body if the token is allowed to write it.

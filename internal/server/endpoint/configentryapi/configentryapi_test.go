@@ -167,7 +167,7 @@ func TestValidateEntry(t *testing.T) {
 		{`GET /v1/config/service-defaults`, 200, `[]`},
 		{`POST /v1/ctl/config/check {"Kind":"service-defaults","Name":"web","Protocl":"http"}`, 400, `invalid config key "Protocl"; did you mean Protocol?`},
 		{`POST /v1/ctl/config/check {"Kind":"service-splitter","Name":"web","Splits":[{"Weight":50},{"share":50}]}`, 400,
-			`invalid config key "Splits[1].share"; possible are Weight, Service, ServiceSubset, RequestHeaders, ResponseHeaders`},
+			`invalid config key "Splits[1].share"; valid keys are Weight, Service, ServiceSubset, RequestHeaders, ResponseHeaders`},
 		{`POST /v1/ctl/config/check {"Kind":"service-splitter","Name":"web","Splits":[{"Weight":100}]}`, 500, `discovery chain "web" uses a protocol "tcp" that does not permit advanced routing or splitting behavior`},
 		{`POST /v1/ctl/config/check {"Kind":"service-resolver","Name":"web","Subsets":{"v1":{"Filter":"a =="}}}`, 500,
 			`Filter for subset "v1" is not a valid expression: 1:5 (4): no match found, expected: "-", "0", "\"", "` + "`" + `", [ \t\r\n], [1-9] or [a-zA-Z]`},
@@ -283,7 +283,7 @@ func TestDiscoveryChain(t *testing.T) {
 	newServer(t, authz.Open{}, configentryapi.Config{Disabled: true}).expectExchanges([]exchange{{"GET" + path, 500, "Connect must be enabled in order to use this endpoint"}})
 	newServer(t, permissionSet{}, configentryapi.Config{}).expectExchanges([]exchange{{"GET" + path, 403, `Permission denied: token lacks permission 'service:read' on "web"`}})
 	s := newServer(t, authz.Open{}, configentryapi.Config{})
-	if status, body := s.doRequest("GET" + path); status != 500 || !strings.Contains(body, "has no root yet") {
+	if status, body := s.doRequest("GET" + path); status != 500 || !strings.Contains(body, "has no root certificate yet") {
 		t.Errorf("without a root: %d %s", status, body)
 	}
 	install := &ca.InstallRoot{Root: ca.Root{ID: "r"}, Key: "k", ClusterID: "11111111-2222-3333-4444-555555555555"}

@@ -72,7 +72,7 @@ func (a *configEntryAPI) applyReplicatedRows(ctx context.Context, rows []endpoin
 		if len(r.Body) > 0 {
 			var head struct{ Name string }
 			if err := json.Unmarshal(r.Body, &head); err != nil {
-				return failure.Newf(failure.Invalid, "the primary datacenter sent an invalid configuration entry %s: %w", r.Key, err)
+				return failure.Newf(failure.Invalid, "the primary datacenter sent an invalid config entry %s: %w", r.Key, err)
 			}
 			name = head.Name // with the letter case of the last write
 		}
@@ -80,7 +80,7 @@ func (a *configEntryAPI) applyReplicatedRows(ctx context.Context, rows []endpoin
 	}
 	applied, err := a.Applier.Apply(ctx, configentry.TypeChange, change)
 	if done, _ := applied.(bool); !done && err == nil {
-		err = failure.New(failure.Conflict, "the configuration entries have changed while the copy was compared")
+		err = failure.New(failure.Conflict, "config entries changed during replication")
 	}
 	return err
 }

@@ -66,7 +66,7 @@ func (w *Writer) Write(ctx context.Context, p *configentry.Proposal) (bool, erro
 		done, _ := applied.(bool)
 		if done && w.Logger != nil {
 			for _, warning := range entry.Warnings(p.Entry) {
-				w.Logger.Warn("a config entry has a setting without effect", "kind", p.Kind, "name", p.Name, "warning", warning)
+				w.Logger.Warn("config entry contains a setting that has no effect", "kind", p.Kind, "name", p.Name, "warning", warning)
 			}
 		}
 		if err != nil || done {

@@ -35,7 +35,7 @@ func (a *coordinateAPI) enqueueUpdate(e *coordinate.Entry) error {
 	}
 	key := coordinateKey{strings.ToLower(e.Node), e.Segment}
 	if _, queued := a.pending[key]; !queued && len(a.pending) >= maxPending {
-		return failure.Newf(failure.RateLimited, "%d coordinates are already waiting to be written; send this one again in %v", maxPending, flushInterval)
+		return failure.Newf(failure.RateLimited, "%d coordinate updates are already pending; retry in %v", maxPending, flushInterval)
 	}
 	a.pending[key] = e
 	select {
@@ -88,7 +88,7 @@ func (a *coordinateAPI) closeAndDiscardQueue() {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	if n := len(a.pending); n > 0 {
-		a.Logger.Debug("coordinates were not written before leadership ended; agents will send them again", "count", n)
+		a.Logger.Debug("dropped pending coordinate updates after losing leadership; agents will resend them", "count", n)
 	}
 	a.pending, a.arrived = nil, nil
 }
@@ -107,7 +107,7 @@ func (a *coordinateAPI) flushUpdates(ctx context.Context) error {
 		case failure.Is(err, failure.NotStored):
 			return nil // consensus logs a full disk; agents send their coordinates again
 		case err != nil:
-			a.Logger.Warn("coordinates were not written; agents will send them again", "count", len(batch), logging.KeyError, err)
+			a.Logger.Warn("failed to write coordinate updates; agents will resend them", "count", len(batch), logging.KeyError, err)
 		}
 	}
 	return nil

@@ -181,9 +181,9 @@ func parseUpdate(r *httpapi.Request) (*coordinate.Entry, error) {
 	case body.Node == "":
 		return nil, failure.New(failure.BadRequest, failure.TextMissingNode)
 	case len(body.Node)+len(body.Segment) > maxKeyBytes:
-		return nil, failure.Newf(failure.BadRequest, "Node and Segment are longer than %d bytes together", maxKeyBytes)
+		return nil, failure.Newf(failure.BadRequest, "Combined length of Node and Segment exceeds %d bytes", maxKeyBytes)
 	case len(body.Coord) == 0 || string(body.Coord) == "null":
-		return nil, failure.Newf(failure.BadRequest, "Missing coordinate of node %s: give Coord with Vec, Error, Adjustment and Height", body.Node)
+		return nil, failure.Newf(failure.BadRequest, "Missing coordinate for node %s: specify Coord with Vec, Error, Adjustment and Height", body.Node)
 	}
 	e := &coordinate.Entry{Node: body.Node, Segment: body.Segment}
 	inner := httpapi.Request{Body: body.Coord}

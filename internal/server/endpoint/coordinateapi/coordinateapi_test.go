@@ -186,10 +186,10 @@ func TestBadUpdatesAreRejected(t *testing.T) {
 			want   string
 		}{
 			{``, 400, "Request decode failed: EOF"},
-			{`{"Node":"n1"}`, 400, "Missing coordinate of node n1: give Coord with Vec, Error, Adjustment and Height"},
-			{`{"Node":"n1","Coord":null}`, 400, "Missing coordinate of node n1: give Coord with Vec, Error, Adjustment and Height"},
+			{`{"Node":"n1"}`, 400, "Missing coordinate for node n1: specify Coord with Vec, Error, Adjustment and Height"},
+			{`{"Node":"n1","Coord":null}`, 400, "Missing coordinate for node n1: specify Coord with Vec, Error, Adjustment and Height"},
 			{updateJSON("", 1), 400, "Missing node name"},
-			{`{"Node":"n1","Coord":{"Vec":[1,2,3]}}`, 500, "node n1: invalid coordinate: Vec has 3 dimensions, want 8"},
+			{`{"Node":"n1","Coord":{"Vec":[1,2,3]}}`, 500, "node n1: invalid coordinate: Vec has 3 dimensions, expected 8"},
 			{`{"Node":"n1","Coord":{"Vec":[1e999,0,0,0,0,0,0,0]}}`, 400, "Request decode failed: json: cannot unmarshal number 1e999"},
 			{`{"Node":"n1","Coord":{"Vec":[0,0,0,0,0,0,0,0],"Depth":1}}`, 400, `Request decode failed: json: unknown field "Depth"`},
 			{`{"Node":"n1","Place":1}`, 400, `Request decode failed: json: unknown field "Place"`},

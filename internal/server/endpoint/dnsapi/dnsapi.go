@@ -92,7 +92,7 @@ func (a *API) authorizeDNSProbe(ctx context.Context, token string) error {
 	}
 	for _, r := range []authz.Resource{authz.Service, authz.Node} {
 		if err := authz.RequirePrefix(ctx, a.Authz, token, r, "", authz.Read); err != nil {
-			return fmt.Errorf("%w; the response comes from the agent's DNS token, so it needs %s_prefix \"\"", err, r)
+			return fmt.Errorf("%w; this query runs with the agent's DNS token, so your token requires read access to %s_prefix \"\"", err, r)
 		}
 	}
 	return nil
@@ -129,17 +129,17 @@ func (a *API) handleDNSProbe(ctx context.Context, r *httpapi.Request) (*httpapi.
 		return nil, err
 	}
 	if a.Server == nil {
-		return nil, failure.New(failure.NotFound, "DNS is disabled on this agent: set ports.dns")
+		return nil, failure.New(failure.NotFound, "DNS is disabled on this agent; set ports.dns to enable it")
 	}
 	name := r.Query.Get("name")
 	if _, ok := dns.IsDomainName(name); !ok || name == "" {
-		return nil, failure.Newf(failure.BadRequest, "name=%s is not a name in DNS; use one such as web.service.%s", name, a.Domains[0])
+		return nil, failure.Newf(failure.BadRequest, "name=%s is not a valid DNS name, such as web.service.%s", name, a.Domains[0])
 	}
 	types := defaultTypes
 	if text := r.Query.Get("type"); text != "" {
 		t, ok := dns.StringToType[strings.ToUpper(text)]
 		if !ok {
-			return nil, failure.Newf(failure.BadRequest, "type=%s is not a record type; use one such as A, AAAA, SRV, TXT or ANY", text)
+			return nil, failure.Newf(failure.BadRequest, "type=%s is not a valid record type, such as A, AAAA, SRV, TXT or ANY", text)
 		}
 		types = []uint16{t}
 	}
@@ -162,7 +162,7 @@ func (a *API) queryLocalDNSServer(ctx context.Context, name string, qtype uint16
 	m.Id = uint16(rand.Uint32())
 	packet, err := m.Pack()
 	if err != nil {
-		return nil, failure.Newf(failure.BadRequest, "name=%s is not a name in DNS: %w", name, err)
+		return nil, failure.Newf(failure.BadRequest, "name=%s is not a valid DNS name: %w", name, err)
 	}
 	start := time.Now()
 	response := a.Server.HandleQuery(ctx, packet, client)

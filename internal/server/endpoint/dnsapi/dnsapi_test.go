@@ -102,9 +102,9 @@ func TestQueries(t *testing.T) {
 		{"another type if there are none", "name=n1.node.consul.", z, 200, "NOERROR A 5 10.0.0.1"},
 		{"the requested type", "name=web.service.consul&type=a", z, 200, "NOERROR A 5 10.0.0.9"},
 		{"no records", "name=none.service.consul", z, 200, "NXDOMAIN"},
-		{"no name", "", z, 400, "use one such as web.service.consul"},
-		{"a label that is too long", "name=" + strings.Repeat("a", 64) + ".consul", z, 400, "is not a name in DNS"},
-		{"an unknown type", "name=web.service.consul&type=none", z, 400, "type=none is not a record type"},
+		{"no name", "", z, 400, "valid DNS name, such as web.service.consul"},
+		{"a label that is too long", "name=" + strings.Repeat("a", 64) + ".consul", z, 400, "is not a valid DNS name"},
+		{"an unknown type", "name=web.service.consul&type=none", z, 400, "type=none is not a valid record type"},
 		{"DNS is disabled", "name=web.service.consul", nil, 404, "ports.dns"},
 	} {
 		t.Run(c.name, func(t *testing.T) {

@@ -158,7 +158,7 @@ func (a *federationAPI) fetchKVMirrorStatus(ctx context.Context, o client.Option
 		return replicas
 	}
 	for _, m := range mirrors {
-		replicas = append(replicas, Replica{What: "keys " + m.TargetPrefix, From: m.Datacenter, Lag: m.Lag, Error: m.Error})
+		replicas = append(replicas, Replica{What: "KV prefix " + m.TargetPrefix, From: m.Datacenter, Lag: m.Lag, Error: m.Error})
 	}
 	return replicas
 }
@@ -173,7 +173,7 @@ func (a *federationAPI) fetchACLReplicationStatus(ctx context.Context, o client.
 	if _, err := a.client.Get(ctx, "/v1/acl/replication", o, &state); err != nil || !state.Enabled {
 		return nil
 	}
-	c := Replica{What: "access control", From: state.SourceDatacenter}
+	c := Replica{What: "ACLs", From: state.SourceDatacenter}
 	switch {
 	case state.LastError.After(state.LastSuccess):
 		c.Error = cmp.Or(state.LastErrorMessage, "the last attempt failed")
@@ -181,7 +181,7 @@ func (a *federationAPI) fetchACLReplicationStatus(ctx context.Context, o client.
 			c.Lag = state.LastError.Sub(state.LastSuccess).Seconds()
 		}
 	case !state.Running:
-		c.Error = "it does not run"
+		c.Error = "replication is not running"
 	}
 	return []Replica{c}
 }

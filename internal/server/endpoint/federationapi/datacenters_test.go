@@ -95,7 +95,7 @@ func TestDatacenter(t *testing.T) {
 		},
 		{
 			"copies of keys", []forward.ProbeResult{near}, fakeTransport{critical: `[]`, mirrors: `[{"Datacenter":"dc1","TargetPrefix":"config/","Lag":65.4,"Error":"no server"}]`},
-			`{"Copies":[{"What":"keys config/","From":"dc1","Lag":65.4,"Error":"no server"}]}`,
+			`{"Copies":[{"What":"KV prefix config/","From":"dc1","Lag":65.4,"Error":"no server"}]}`,
 		},
 		{
 			"access control is not copied", []forward.ProbeResult{near}, fakeTransport{critical: `[]`, aclReplication: `{"Enabled":false,"LastErrorMessage":"old"}`},
@@ -104,21 +104,21 @@ func TestDatacenter(t *testing.T) {
 		{
 			"the copy of access control is equal", []forward.ProbeResult{near},
 			fakeTransport{critical: `[]`, aclReplication: `{"Enabled":true,"Running":true,"SourceDatacenter":"dc1","LastSuccess":"2026-01-01T00:01:00Z","LastError":"2026-01-01T00:00:00Z","LastErrorMessage":"old"}`},
-			`{"Copies":[{"What":"access control","From":"dc1","Lag":0,"Error":""}]}`,
+			`{"Copies":[{"What":"ACLs","From":"dc1","Lag":0,"Error":""}]}`,
 		},
 		{
 			"the copy of access control fails", []forward.ProbeResult{near},
 			fakeTransport{critical: `[]`, aclReplication: `{"Enabled":true,"Running":true,"SourceDatacenter":"dc1","LastSuccess":"2026-01-01T00:00:00Z","LastError":"2026-01-01T00:01:30Z","LastErrorMessage":"denied"}`},
-			`{"Copies":[{"What":"access control","From":"dc1","Lag":90,"Error":"denied"}]}`,
+			`{"Copies":[{"What":"ACLs","From":"dc1","Lag":90,"Error":"denied"}]}`,
 		},
 		{
 			"the copy of access control has never succeeded", []forward.ProbeResult{near},
 			fakeTransport{critical: `[]`, aclReplication: `{"Enabled":true,"Running":true,"SourceDatacenter":"dc1","LastSuccess":"0001-01-01T00:00:00Z","LastError":"2026-01-01T00:01:30Z"}`},
-			`{"Copies":[{"What":"access control","From":"dc1","Lag":0,"Error":"the last attempt failed"}]}`,
+			`{"Copies":[{"What":"ACLs","From":"dc1","Lag":0,"Error":"the last attempt failed"}]}`,
 		},
 		{
 			"the copy of access control does not run", []forward.ProbeResult{near}, fakeTransport{critical: `[]`, aclReplication: `{"Enabled":true,"SourceDatacenter":"dc1"}`},
-			`{"Copies":[{"What":"access control","From":"dc1","Lag":0,"Error":"it does not run"}]}`,
+			`{"Copies":[{"What":"ACLs","From":"dc1","Lag":0,"Error":"replication is not running"}]}`,
 		},
 	} {
 		t.Run(c.name, func(t *testing.T) {

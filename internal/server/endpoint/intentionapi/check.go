@@ -188,7 +188,7 @@ func httpRequestFromQueryParams(r *httpapi.Request) (intention.Request, error) {
 	for _, line := range r.Query["header"] {
 		name, value, ok := strings.Cut(line, ":")
 		if !ok || name == "" {
-			return q, failure.Newf(failure.BadRequest, "Invalid header %q: it must have the form \"NAME: VALUE\"", line)
+			return q, failure.Newf(failure.BadRequest, "Invalid header %q: must have the form \"NAME: VALUE\"", line)
 		}
 		q.Header[name] = append(q.Header[name], strings.TrimSpace(value))
 	}

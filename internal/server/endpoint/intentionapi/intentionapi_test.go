@@ -234,7 +234,7 @@ func TestChecks(t *testing.T) {
 		{"source=web&destination=api&path=/x&header=X-Team:+a", `"Permission":2}`},
 		{"source=web&destination=api&path=/x/%252e%252e/admin&header=X-Team:+a", `"Permission":1}`},
 		{"source=web&destination=api&path=/x&header=X-Team:+b", `"Allowed":false,`},
-		{"source=web&destination=api&path=x", `"Problem":"the path does not begin with a slash"`},
+		{"source=web&destination=api&path=x", `"Problem":"the path does not start with a slash"`},
 		{"source=web&destination=api&path=/x&header=nonsense", `400 Invalid header "nonsense"`},
 	} {
 		if got := s.doRequest(check+c.request, ""); !strings.Contains(got, c.want) {

@@ -105,7 +105,7 @@ func (a *intentionAPI) editIntentions(ctx context.Context, token, destination st
 func cloneIntentionsEntry(row *configentry.Row) (*entry.ServiceIntentions, error) {
 	e, err := entry.Restore(row.Kind, row.JSON)
 	if err != nil {
-		return nil, fmt.Errorf("read intentions of %q: %w", row.Name, err)
+		return nil, fmt.Errorf("read intentions for %q: %w", row.Name, err)
 	}
 	return e.(*entry.ServiceIntentions), nil
 }

@@ -32,7 +32,7 @@ func expiryMillisFromTTLParam(r *httpapi.Request) (int64, error) {
 	case err != nil:
 		return 0, failure.Newf(failure.BadRequest, "Invalid ttl %q: use a duration such as 30s or 12h", text)
 	case ttl < minTTL || ttl > maxTTL:
-		return 0, failure.Newf(failure.BadRequest, "Invalid ttl %q: it must be between %v and %v", text, minTTL, maxTTL)
+		return 0, failure.Newf(failure.BadRequest, "Invalid ttl %q: must be between %v and %v", text, minTTL, maxTTL)
 	}
 	return time.Now().Add(ttl + time.Millisecond - 1).UnixMilli(), nil
 }
@@ -156,7 +156,7 @@ func (a *kvAPI) runKeyExpiry(ctx context.Context) error {
 				x.removeDeleted(keys)
 				a.CountExpired(deleted.(int))
 			case ctx.Err() == nil && !failure.Is(err, failure.NoLeader):
-				a.Logger.Warn("expired keys could not be deleted; trying again", "count", len(keys), logging.KeyError, err)
+				a.Logger.Warn("failed to delete expired keys, will retry", "count", len(keys), logging.KeyError, err)
 			}
 		}
 		timer.Reset(next)

@@ -111,9 +111,10 @@ func (a *kvAPI) handleGetKeyAtIndex(ctx context.Context, r *httpapi.Request, key
 	case err != nil:
 		return resp, err
 	case v == nil:
-		return resp, failure.Newf(failure.NotFound, "No version of %q at index %d is kept: it did not exist, or has been written too often since; see ?history", key, index)
+		return resp, failure.Newf(failure.NotFound, "No version of %q found at index %d: the key did not exist, or that "+
+			"version is no longer retained; use ?history to list its versions", key, index)
 	case v.Deleted:
-		return resp, failure.Newf(failure.NotFound, "The key %q did not exist at index %d", key, index)
+		return resp, failure.Newf(failure.NotFound, "Key %q did not exist at index %d", key, index)
 	case r.Has("raw"):
 		resp.ContentType, resp.Header, resp.Raw = "text/plain", rawHeader, v.Value
 	default:

@@ -42,5 +42,5 @@ func (a *kvAPI) handleRedeemInvitation(ctx context.Context, r *httpapi.Request) 
 			return &httpapi.Response{ContentType: "application/octet-stream", Raw: e.Value}, nil
 		}
 	}
-	return nil, failure.New(failure.NotFound, "There is no such invitation: it was used, or has expired")
+	return nil, failure.New(failure.NotFound, "Invitation not found: it was already used or has expired")
 }

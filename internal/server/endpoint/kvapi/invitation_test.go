@@ -29,7 +29,7 @@ func (o racingApplier) Apply(ctx context.Context, typ uint8, body codec.Message)
 func TestInvitationIsAcceptedOnce(t *testing.T) {
 	t.Parallel()
 	const id = "11111111-2222-3333-4444-555555555555"
-	const none = "There is no such invitation: it was used, or has expired"
+	const none = "Invitation not found: it was already used or has expired"
 	for _, c := range []struct {
 		name, path string
 		overtaken  bool

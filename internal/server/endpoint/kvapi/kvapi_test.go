@@ -128,7 +128,7 @@ func TestRoutes(t *testing.T) {
 		{"put to unlock", "PUT", "a/1?release=x", "v", 200, "false", "", 1},
 		{"put to unlock without a session", "PUT", "a/1?release=", "v", 500, "raft apply failed: missing session", "", 1},
 		{"put with a ttl that is no duration", "PUT", "new?ttl=soon", "v", 400, `Invalid ttl "soon": use a duration such as 30s or 12h`, "", 0},
-		{"put with a ttl out of range", "PUT", "new?ttl=1ms", "v", 400, `Invalid ttl "1ms": it must be between 100ms and 87600h0m0s`, "", 0},
+		{"put with a ttl out of range", "PUT", "new?ttl=1ms", "v", 400, `Invalid ttl "1ms": must be between 100ms and 87600h0m0s`, "", 0},
 		{"put a lock with a ttl", "PUT", "new?acquire=x&ttl=9s", "v", 400, "Conflicting flags: acquire=x&ttl=9s\n", "", 0},
 		{"put the longest value", "PUT", "new", strings.Repeat("x", 32), 200, "true", "", 1},
 		{"delete", "DELETE", "a/1", "", 200, "true", "", 1},

@@ -54,7 +54,7 @@ func (a *kvAPI) handleListPage(ctx context.Context, r *httpapi.Request, prefix s
 func parseLimitParam(r *httpapi.Request) (int, error) {
 	limit, err := strconv.Atoi(r.Query.Get("limit"))
 	if err != nil || limit < 1 || limit > maxPageSize {
-		return 0, failure.Newf(failure.BadRequest, "Invalid limit %q: it must be a number from 1 to %d", r.Query.Get("limit"), maxPageSize)
+		return 0, failure.Newf(failure.BadRequest, "Invalid limit %q: must be a number from 1 to %d", r.Query.Get("limit"), maxPageSize)
 	}
 	return limit, nil
 }

@@ -34,7 +34,7 @@ func parseTopic(name string, access authz.Access) (stream.Topic, bool, error) {
 	case kind == "level":
 		return newDirectChildrenTopic(name, arg, access), true, nil
 	case kind == "key" && arg == "":
-		return stream.Topic{}, true, failure.Newf(failure.BadRequest, "topic %q: the name after the colon is missing", name)
+		return stream.Topic{}, true, failure.Newf(failure.BadRequest, "topic %q: missing name after the colon", name)
 	case kind == "key":
 		return newKeyTopic(name, arg), true, nil
 	}

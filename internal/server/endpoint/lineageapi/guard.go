@@ -219,7 +219,7 @@ func (g *Guard) recordForeignCluster(pin, got lineage.Pin) error {
 	g.foreign[e.Datacenter] = foreignResponse{e, time.Now()}
 	g.mu.Unlock()
 	if !known {
-		g.cfg.Logger.Error("replication is suspended: the source datacenter has another cluster ID", "source", e.Datacenter, "error", &e)
+		g.cfg.Logger.Error("suspended replication because the source datacenter's cluster ID changed", "source", e.Datacenter, "error", &e)
 	}
 	return failure.Wrap(failure.Conflict, &e)
 }
@@ -230,7 +230,7 @@ func (g *Guard) clearForeignCluster(datacenter string) {
 	delete(g.foreign, datacenter)
 	g.mu.Unlock()
 	if was {
-		g.cfg.Logger.Info("replication resumes", "source", datacenter)
+		g.cfg.Logger.Info("resumed replication", "source", datacenter)
 	}
 }
 

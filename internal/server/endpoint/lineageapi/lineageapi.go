@@ -58,7 +58,7 @@ func Precondition(db *store.DB, barrier func(context.Context) error) func(ctx co
 		}
 		header := http.Header{api.LineageHeader: {strings.Join(info.Lineage(), ",")}, formatHeader: {strconv.FormatUint(info.Format, 10)}}
 		if !lineage.Matches(want, info.Lineage()) {
-			return header, failure.Newf(failure.Conflict, "cluster %q does not descend from cluster %.36q", info.ID, want[0])
+			return header, failure.Newf(failure.Conflict, "cluster %q is not a successor of cluster %.36q", info.ID, want[0])
 		}
 		return header, nil
 	}
@@ -109,7 +109,7 @@ func (a *lineageAPI) handleRepinSourceCluster(ctx context.Context, r *httpapi.Re
 	}
 	if datacenter == "" || strings.EqualFold(datacenter, a.Datacenter) {
 		return nil, failure.Newf(failure.BadRequest,
-			"name the datacenter that %s replicates from, and send the request to the datacenter that has the replicas", a.Datacenter)
+			"specify the source datacenter that %s replicates from, and send the request to the datacenter that holds the replicas", a.Datacenter)
 	}
 	o := client.Options{Datacenter: datacenter, Query: url.Values{httpapi.LineageParam: {""}}}
 	resp, err := a.client.Get(ctx, "/v1/status/leader", o, nil)
@@ -120,7 +120,7 @@ func (a *lineageAPI) handleRepinSourceCluster(ctx context.Context, r *httpapi.Re
 	if err := a.Guard.storePin(ctx, &lineage.Change{Pin: pin, Accept: true}); err != nil {
 		return nil, err
 	}
-	a.Logger.Warn("an operator has accepted a cluster as the source of replication", "source", datacenter, "cluster", pinnedClusterID(pin))
+	a.Logger.Warn("operator accepted a cluster as the replication source", "source", datacenter, "cluster", pinnedClusterID(pin))
 	a.Guard.clearForeignCluster(datacenter)
 	return &httpapi.Response{Body: acceptResponse{pinnedClusterID(pin)}}, nil
 }

@@ -42,7 +42,7 @@ func New(d endpoint.Deps) endpoint.Endpoint {
 			{Method: http.MethodGet, Pattern: "/v1/ctl/virtual-ip/{service}", Where: httpapi.Server, Consistency: true, Discovery: true, Handle: a.handleGetVirtualIPs},
 			{Method: http.MethodPut, Pattern: "/v1/internal/service-virtual-ip", Where: httpapi.Leader, Handle: a.handleReplaceManualVIPs},
 		},
-		Tasks: []leader.Task{{Name: "virtual addresses", Run: a.assignMissingVIPs}},
+		Tasks: []leader.Task{{Name: "virtual IP assignment", Run: a.assignMissingVIPs}},
 	}
 }
 

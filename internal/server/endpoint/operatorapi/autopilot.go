@@ -82,7 +82,7 @@ func (s *autopilotConfigJSON) toConfig() (autopilot.Config, error) {
 		{"UpgradeVersionTag", s.UpgradeVersionTag != ""},
 	} {
 		if f.set {
-			return autopilot.Config{}, failure.Newf(failure.BadRequest, "%s is not supported: leave it out", f.name)
+			return autopilot.Config{}, failure.Newf(failure.BadRequest, "%s is not supported; omit it from the request", f.name)
 		}
 	}
 	if s.LastContactThreshold < 0 || s.ServerStabilizationTime < 0 {

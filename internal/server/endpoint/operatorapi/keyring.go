@@ -137,7 +137,7 @@ func (a *operatorAPI) handleListGossipKeys(ctx context.Context, r *httpapi.Reque
 			row.addMemberKeys(m)
 		}
 		if unresponsive := describeMatchingMembers(members, func(m gossip.MemberKeys) bool { return m.Problem != "" && m.Status != gossip.StatusFailed }); len(unresponsive) > 0 {
-			errs.add(p, fmt.Sprintf("the keys of %d of %d members are unknown: %s", len(unresponsive), row.NumNodes, strings.Join(unresponsive, ", ")))
+			errs.add(p, fmt.Sprintf("cannot list keys on %d of %d members: %s", len(unresponsive), row.NumNodes, strings.Join(unresponsive, ", ")))
 		}
 		rows = append(rows, row)
 	}
@@ -153,7 +153,7 @@ func (k *keyringResponse) addMemberKeys(m gossip.MemberKeys) {
 		if k.Messages == nil {
 			k.Messages = map[string]string{}
 		}
-		k.Messages[m.Name] = "its keys are unknown: " + m.Problem
+		k.Messages[m.Name] = "cannot list keys: " + m.Problem
 	}
 	if m.Status == gossip.StatusFailed {
 		return
@@ -201,10 +201,10 @@ var (
 func reasonNotToUseKey(key string, members []gossip.MemberKeys) string {
 	members = slices.DeleteFunc(slices.Clone(members), func(m gossip.MemberKeys) bool { return m.Status == gossip.StatusFailed })
 	if missing := describeMatchingMembers(members, func(m gossip.MemberKeys) bool { return m.Problem == "" && !slices.Contains(m.Keys, key) }); len(missing) > 0 {
-		return "the key is not used, because these members do not have it and would be lost: " + strings.Join(missing, ", ") + "; install it first"
+		return "cannot change the primary key because these members do not have it and would be cut off: " + strings.Join(missing, ", ") + "; install it first"
 	}
 	if unresponsive := describeMatchingMembers(members, func(m gossip.MemberKeys) bool { return m.Problem != "" }); len(unresponsive) > 0 {
-		return "the key is not used, because it is unknown whether these members have it: " + strings.Join(unresponsive, ", ") + "; try again once they answer, or make them leave"
+		return "cannot change the primary key because these members have not confirmed that they have it: " + strings.Join(unresponsive, ", ") + "; try again when they respond, or remove them from the cluster"
 	}
 	return ""
 }
@@ -213,10 +213,10 @@ func reasonNotToUseKey(key string, members []gossip.MemberKeys) string {
 // use the key when it comes back.
 func reasonNotToRemoveKey(key string, members []gossip.MemberKeys) string {
 	if users := describeMatchingMembers(members, func(m gossip.MemberKeys) bool { return m.Problem == "" && m.Primary == key }); len(users) > 0 {
-		return "the key is not removed, because these members encrypt with it: " + strings.Join(users, ", ") + "; use another key first"
+		return "cannot remove the key because it is the primary key on these members: " + strings.Join(users, ", ") + "; switch to another primary key first"
 	}
 	if unresponsive := describeMatchingMembers(members, func(m gossip.MemberKeys) bool { return m.Problem != "" }); len(unresponsive) > 0 {
-		return "the key is not removed, because it is unknown whether these members still need it: " + strings.Join(unresponsive, ", ") +
+		return "cannot remove the key because these members may still be using it: " + strings.Join(unresponsive, ", ") +
 			"; restart them, or remove them with force-leave"
 	}
 	return ""
@@ -284,9 +284,9 @@ func describeUnreachedMembers(ctx context.Context, p KeyPool, relayFactor uint8,
 	}
 	unresponsive := describeMatchingMembers(members, func(m gossip.MemberKeys) bool { return m.Problem != "" })
 	if len(unresponsive) == 0 {
-		return "; all members answer now: repeat the command"
+		return "; all members are responding now, so run the command again"
 	}
-	return "; not reached: " + strings.Join(unresponsive, ", ") + "; repeat the command when they answer, or make them leave"
+	return "; unreachable members: " + strings.Join(unresponsive, ", ") + "; run the command again when they respond, or remove them from the cluster"
 }
 
 func parseKeyringRequest(r *httpapi.Request) (key string, relayFactor uint8, err error) {
@@ -303,9 +303,9 @@ func parseKeyringRequest(r *httpapi.Request) (key string, relayFactor uint8, err
 	}
 	switch {
 	case local:
-		return "", 0, failure.New(failure.BadRequest, "local-only is for listing keys: a change must reach all members")
+		return "", 0, failure.New(failure.BadRequest, "local-only is valid only when listing keys, because changes must reach all members")
 	case body.Key == "":
-		return "", 0, failure.New(failure.BadRequest, "Missing key: give Key, in base64")
+		return "", 0, failure.New(failure.BadRequest, "Missing key: specify a base64-encoded Key")
 	}
 	key, err = gossip.NormalizeKey(body.Key)
 	return key, relayFactor, err

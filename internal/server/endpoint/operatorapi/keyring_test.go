@@ -71,9 +71,9 @@ func aliveMember(name string, primary string, keys ...string) gossip.MemberKeys 
 }
 
 func unreachableMember(name string, status gossip.Status) gossip.MemberKeys {
-	m := gossip.MemberKeys{Name: name, Status: status, Problem: "it did not answer"}
+	m := gossip.MemberKeys{Name: name, Status: status, Problem: "no response"}
 	if status == gossip.StatusFailed {
-		m.Problem = "it is failed"
+		m.Problem = "member has failed"
 	}
 	return m
 }
@@ -115,9 +115,9 @@ func TestListKeys(t *testing.T) {
 		{"without a WAN pool", "", fakeKeyPool{members: lan}, nil, 200, "[" + row(false, 2, both, primary, "") + "]"},
 		{"local only", "?local-only=true&relay-factor=3", fakeKeyPool{members: lan}, &fakeKeyPool{members: wan}, 200, "[" + row(false, 2, both, primary, "") + "]"},
 		{"a failed member is not counted", "", fakeKeyPool{members: append(lan, unreachableMember("c", gossip.StatusFailed))}, nil, 200,
-			"[" + row(false, 2, both, primary, `"Messages":{"c":"its keys are unknown: it is failed"},`) + "]"},
+			"[" + row(false, 2, both, primary, `"Messages":{"c":"cannot list keys: member has failed"},`) + "]"},
 		{"an alive member does not answer", "", fakeKeyPool{members: append(lan, unreachableMember("c", gossip.StatusAlive))}, &fakeKeyPool{members: wan}, 500,
-			"1 error occurred:\n\t* dc1 (LAN): the keys of 1 of 3 members are unknown: c (it did not answer)\n"},
+			"1 error occurred:\n\t* dc1 (LAN): cannot list keys on 1 of 3 members: c (no response)\n"},
 		{"no encryption", "", fakeKeyPool{err: failure.New(failure.Invalid, "Keyring is empty (encryption not enabled)")}, &fakeKeyPool{err: failure.New(failure.Invalid, "Keyring is empty (encryption not enabled)")}, 500,
 			"2 errors occurred:\n\t* WAN: Keyring is empty (encryption not enabled)\n\t* dc1 (LAN): Keyring is empty (encryption not enabled)\n"},
 		{"a relay factor that is not a number", "?relay-factor=x", fakeKeyPool{members: lan}, nil, 400, `Invalid relay-factor "x": must be a number from 0 to 5`},
@@ -155,24 +155,24 @@ func TestChangeKeys(t *testing.T) {
 		{"install while a member does not answer", "POST", "", body, with(ready, unreachableMember("c", gossip.StatusFailed)), ready, 200, "", "install " + newKey + " 0"},
 		{"use", "PUT", "", body, ready, ready, 200, "", "use " + newKey + " 0"},
 		{"use a key that a member does not have", "PUT", "", body, with(ready, aliveMember("c", oldKey, oldKey)), ready, 500,
-			"1 error occurred:\n\t* dc1 (LAN): the key is not used, because these members do not have it and would be lost: c; install it first\n", ""},
+			"1 error occurred:\n\t* dc1 (LAN): cannot change the primary key because these members do not have it and would be cut off: c; install it first\n", ""},
 		{"use while an alive member does not answer", "PUT", "", body, ready, with(ready, unreachableMember("c.dc1", gossip.StatusAlive)), 500,
-			"1 error occurred:\n\t* WAN: the key is not used, because it is unknown whether these members have it: c.dc1 (it did not answer); try again once they answer, or make them leave\n", ""},
+			"1 error occurred:\n\t* WAN: cannot change the primary key because these members have not confirmed that they have it: c.dc1 (no response); try again when they respond, or remove them from the cluster\n", ""},
 		{"use while a member is failed", "PUT", "", body, with(ready, unreachableMember("c", gossip.StatusFailed)), ready, 200, "", "use " + newKey + " 0"},
 		{"remove", "DELETE", "", `{"Key":"` + oldKey + `"}`, moved, moved, 200, "", "remove " + oldKey + " 0"},
 		{"remove a key that members use", "DELETE", "", `{"Key":"` + oldKey + `"}`, with(moved, aliveMember("c", oldKey, oldKey, newKey)), ready, 500,
-			"2 errors occurred:\n\t* WAN: the key is not removed, because these members encrypt with it: a, b; use another key first\n" +
-				"\t* dc1 (LAN): the key is not removed, because these members encrypt with it: c; use another key first\n", ""},
+			"2 errors occurred:\n\t* WAN: cannot remove the key because it is the primary key on these members: a, b; switch to another primary key first\n" +
+				"\t* dc1 (LAN): cannot remove the key because it is the primary key on these members: c; switch to another primary key first\n", ""},
 		{"remove while a member is failed", "DELETE", "", `{"Key":"` + oldKey + `"}`, with(moved, unreachableMember("c", gossip.StatusFailed)), moved, 500,
-			"1 error occurred:\n\t* dc1 (LAN): the key is not removed, because it is unknown whether these members still need it: c (it is failed); restart them, or remove them with force-leave\n", ""},
+			"1 error occurred:\n\t* dc1 (LAN): cannot remove the key because these members may still be using it: c (member has failed); restart them, or remove them with force-leave\n", ""},
 		{"remove while an alive member does not answer", "DELETE", "", `{"Key":"` + oldKey + `"}`, with(moved, unreachableMember("c", gossip.StatusAlive), unreachableMember("d", gossip.StatusAlive)), moved, 500,
-			"1 error occurred:\n\t* dc1 (LAN): the key is not removed, because it is unknown whether these members still need it: c (it did not answer), d (it did not answer); restart them, or remove them with force-leave\n", ""},
+			"1 error occurred:\n\t* dc1 (LAN): cannot remove the key because these members may still be using it: c (no response), d (no response); restart them, or remove them with force-leave\n", ""},
 		{"a key of a wrong length", "POST", "", `{"Key":"YWJj"}`, ready, ready, 500, "Invalid key: key size must be 16, 24 or 32 bytes", ""},
-		{"a key that is not base64", "PUT", "", `{"Key":"?"}`, ready, ready, 500, "the gossip key is not base64 (generate one with `ctl keygen`)", ""},
-		{"no key", "DELETE", "", `{}`, ready, ready, 400, "Missing key: give Key, in base64", ""},
+		{"a key that is not base64", "PUT", "", `{"Key":"?"}`, ready, ready, 500, "gossip encryption key is not valid base64; run `ctl keygen` to generate one", ""},
+		{"no key", "DELETE", "", `{}`, ready, ready, 400, "Missing key: specify a base64-encoded Key", ""},
 		{"no body", "POST", "", ``, ready, ready, 400, "Request decode failed: EOF", ""},
 		{"an unknown field in the body", "POST", "", `{"Kye":"x"}`, ready, ready, 400, `Request decode failed: json: unknown field "Kye"`, ""},
-		{"local only", "POST", "?local-only", body, ready, ready, 400, "local-only is for listing keys: a change must reach all members", ""},
+		{"local only", "POST", "?local-only", body, ready, ready, 400, "local-only is valid only when listing keys, because changes must reach all members", ""},
 		{"a relay factor that is too large", "PUT", "?relay-factor=9", body, ready, ready, 400, `Invalid relay-factor "9": must be a number from 0 to 5`, ""},
 	} {
 		t.Run(c.name, func(t *testing.T) {
@@ -205,11 +205,11 @@ func TestErrorNamesUnresponsiveMembers(t *testing.T) {
 		want    string
 	}{
 		{"a member that does not answer", []gossip.MemberKeys{aliveMember("a", oldKey, oldKey), unreachableMember("b", gossip.StatusAlive)},
-			"not reached: b (it did not answer); repeat the command when they answer, or make them leave"},
+			"unreachable members: b (no response); run the command again when they respond, or remove them from the cluster"},
 		{"a member that failed in the meantime", []gossip.MemberKeys{aliveMember("a", oldKey, oldKey), unreachableMember("b", gossip.StatusFailed)},
-			"not reached: b (it is failed); repeat the command when they answer, or make them leave"},
+			"unreachable members: b (member has failed); run the command again when they respond, or remove them from the cluster"},
 		{"a member that answered too late", []gossip.MemberKeys{aliveMember("a", oldKey, oldKey), aliveMember("b", oldKey, oldKey)},
-			"all members answer now: repeat the command"},
+			"all members are responding now, so run the command again"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			lan := &fakeKeyPool{members: c.members, report: lost}

@@ -183,7 +183,7 @@ func TestRoutes(t *testing.T) {
 		{"set without a body", "PUT", settings, "", 400, "Request decode failed: EOF", ""},
 		{"set a bad duration", "PUT", settings, `{"LastContactThreshold":"soon"}`, 400, `Request decode failed: time: invalid duration "soon"`, ""},
 		{"set a negative duration", "PUT", settings, `{"LastContactThreshold":"-1s"}`, 400, "LastContactThreshold and ServerStabilizationTime must not be negative", ""},
-		{"set an unsupported field", "PUT", settings, `{"UpgradeVersionTag":"x"}`, 400, "UpgradeVersionTag is not supported: leave it out", ""},
+		{"set an unsupported field", "PUT", settings, `{"UpgradeVersionTag":"x"}`, 400, "UpgradeVersionTag is not supported; omit it from the request", ""},
 
 		{"health", "GET", "/v1/operator/autopilot/health", "", 200, healthBody, ""},
 		{"state", "GET", "/v1/operator/autopilot/state", "", 200, stateBody, ""},

@@ -272,7 +272,7 @@ func (f *peerAddressFilter) dialServer(ctx context.Context, dial peerlink.Dialer
 		return nil, err
 	}
 	if slices.ContainsFunc(ips, rejects) {
-		return nil, failure.New(failure.Invalid, "the address is that of a node of this cluster, or only valid on one host")
+		return nil, failure.New(failure.Invalid, "the address belongs to a node in this cluster or is host-local")
 	}
 	var errs []error
 	for _, ip := range ips {

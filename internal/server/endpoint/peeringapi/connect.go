@@ -86,12 +86,12 @@ func (a *peeringAPI) failPeeringsNotReconnected(ctx context.Context) {
 	tx, _ := a.DB.Read()
 	all, _, err := peering.List(nil, tx)
 	if err != nil {
-		a.Logger.Warn("cannot read the peerings", "error", err)
+		a.Logger.Warn("failed to list peerings", "error", err)
 		return
 	}
 	for _, p := range all {
 		if p.State == peering.Active && a.links.get(p.ID) == nil {
-			a.setPeeringState(ctx, p, peering.Failing, errors.New("the other cluster has not connected to the new leader"))
+			a.setPeeringState(ctx, p, peering.Failing, errors.New("the peer cluster has not connected to the new leader"))
 			if a.links.get(p.ID) != nil {
 				a.setPeeringState(ctx, p, peering.Active, nil) // it has connected in the meantime
 			}
@@ -113,12 +113,12 @@ func (a *peeringAPI) setPeeringState(ctx context.Context, p *peering.Peering, st
 	switch {
 	case ctx.Err() != nil || errors.Is(err, errPeeringNotFound):
 	case err != nil:
-		a.Logger.Warn("cannot store the state of a peering", "peer", p.Name, "state", state, "error", err)
+		a.Logger.Warn("failed to store peering state", "peer", p.Name, "state", state, "error", err)
 	case before == "":
 	case reason != nil:
-		a.Logger.Warn("the state of a peering has changed", "peer", p.Name, "state", state, "before", before, "reason", reason)
+		a.Logger.Warn("peering state changed", "peer", p.Name, "state", state, "old_state", before, "reason", reason)
 	default:
-		a.Logger.Info("the state of a peering has changed", "peer", p.Name, "state", state, "before", before)
+		a.Logger.Info("peering state changed", "peer", p.Name, "state", state, "old_state", before)
 	}
 }
 
@@ -179,7 +179,7 @@ func (a *peeringAPI) dialAndServePeering(ctx context.Context, p *peering.Peering
 func (a *peeringAPI) storePeerRootsAndAddresses(ctx context.Context, p *peering.Peering, l *link, from *peering.Cluster, addresses []string) {
 	filter, err := newPeerAddressFilter(a)
 	if err != nil {
-		a.Logger.Warn("cannot check the addresses of another cluster", "peer", p.Name, "error", err)
+		a.Logger.Warn("failed to validate the peer cluster's addresses", "peer", p.Name, "error", err)
 		return
 	}
 	if from != nil && peerlink.CheckRoots(from.Roots, time.Now()) == nil {
@@ -195,8 +195,8 @@ func (a *peeringAPI) storePeerRootsAndAddresses(ctx context.Context, p *peering.
 	}
 	if len(ignored) > 0 {
 		a.rateLimitersForPeering(p.ID).ignoredLog.Do(func() {
-			a.Logger.Warn("ignored mesh gateways of another cluster, because their addresses do not resolve, are those of "+
-				"nodes here, or are only valid on one host; the other cluster must set the tagged address wan of its gateways",
+			a.Logger.Warn("ignored peer mesh gateways whose addresses do not resolve, belong to local nodes or are "+
+				"host-local; set the wan tagged address on the peer cluster's gateways",
 				"peer", p.Name, "first", ignored[0], "ignored", len(ignored))
 		})
 	}
@@ -213,7 +213,7 @@ func (a *peeringAPI) storePeerRootsAndAddresses(ctx context.Context, p *peering.
 		return false
 	})
 	if err != nil && ctx.Err() == nil && !errors.Is(err, errPeeringNotFound) {
-		a.Logger.Warn("cannot store the servers and certificates of another cluster", "peer", p.Name, "error", err)
+		a.Logger.Warn("failed to store the peer cluster's server addresses and certificates", "peer", p.Name, "error", err)
 	}
 }
 
@@ -229,12 +229,12 @@ func (a *peeringAPI) serveInboundPeering(ctx context.Context, raw net.Conn, rele
 	defer releaseHandshakeSlot()
 	conn, hello, err := peerlink.Accept(ctx, raw, a.identity)
 	if err != nil {
-		a.Logger.Debug("a connection to ports.grpc_tls was closed", "from", raw.RemoteAddr().String(), "error", err)
+		a.Logger.Debug("closed connection to ports.grpc_tls", "from", raw.RemoteAddr().String(), "error", err)
 		return
 	}
 	localCluster, err := a.identity.Cluster(nil)
 	if err != nil {
-		a.Logger.Debug("cannot answer another cluster", "error", err)
+		a.Logger.Debug("failed to respond to peer cluster", "error", err)
 		return
 	}
 	if a.IsLeader() {
@@ -250,7 +250,7 @@ func (a *peeringAPI) serveInboundPeering(ctx context.Context, raw net.Conn, rele
 		if welcome.Ended || errors.Is(err, errUnknownPeering) {
 			level = slog.LevelDebug // anyone can name a peering that does not exist, and would fill the log
 		}
-		a.Logger.Log(ctx, level, "refused a connection of another cluster", "from", conn.RemoteAddr(), "server_name", hello.From.ServerName, "reason", welcome.Refused)
+		a.Logger.Log(ctx, level, "rejected peering connection", "from", conn.RemoteAddr(), "server_name", hello.From.ServerName, "reason", welcome.Refused)
 	}
 	if err := conn.Send(welcome); err != nil || p == nil || hello.Secret != "" {
 		return
@@ -273,7 +273,7 @@ func (a *peeringAPI) serveInboundPeering(ctx context.Context, raw net.Conn, rele
 		}
 		return err
 	})
-	a.Logger.Debug("a connection of another cluster has ended", "peer", p.Name, "error", err)
+	a.Logger.Debug("peering connection closed", "peer", p.Name, "error", err)
 }
 
 // recordDisconnect stores a peering's state after an inbound connection has closed.
@@ -298,7 +298,7 @@ func newRejectionWelcome(err error) *peerlink.Welcome {
 
 // errUnknownPeering does not terminate the caller's peering. A cluster that was rebuilt, or restored from an older
 // snapshot, has deleted nothing, and may get the peering back with the next restore.
-var errUnknownPeering = errors.New("the peering is unknown: it was deleted, or the cluster must be restored from a snapshot that has it")
+var errUnknownPeering = errors.New("unknown peering: it was deleted, or the cluster must be restored from a snapshot that contains it")
 
 // authenticateOrRedeemToken returns the peering that a connection belongs to. If the Hello has a token's secret, the
 // token is redeemed.
@@ -322,7 +322,7 @@ func (a *peeringAPI) authenticateOrRedeemToken(ctx context.Context, conn *peerli
 	case h.Secret != "":
 		return a.redeemToken(ctx, conn, p, h)
 	case p.Remote.ServerName != h.From.ServerName:
-		return nil, &peerlink.RejectedError{Reason: "another cluster uses the peering now", Deleted: true}
+		return nil, &peerlink.RejectedError{Reason: "the peering is now used by a different cluster", Deleted: true}
 	}
 	if err := conn.VerifyPeer(p.Remote); err != nil {
 		return nil, err
@@ -388,11 +388,11 @@ func (a *peeringAPI) terminateAndDeletePeering(ctx context.Context, p *peering.P
 		switch {
 		case err == nil:
 			a.limits.Delete(p.ID)
-			a.Logger.Info("deleted a peering", "peer", p.Name)
+			a.Logger.Info("deleted peering", "peer", p.Name)
 			return
 		case errors.Is(err, errPeeringNotFound):
 			return
 		}
-		a.Logger.Warn("cannot delete a peering; will retry", "peer", p.Name, "error", err)
+		a.Logger.Warn("failed to delete peering, will retry", "peer", p.Name, "error", err)
 	}
 }

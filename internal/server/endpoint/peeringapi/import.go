@@ -60,7 +60,7 @@ func (a *peeringAPI) waitForWriteQuota(ctx context.Context, p *peering.Peering, 
 	r := a.rateLimitersForPeering(p.ID)
 	if r.writes.Tokens() < float64(n) {
 		r.slowLog.Do(func() {
-			a.Logger.Warn("another cluster changes its services or connects too often; its changes are stored together, and later",
+			a.Logger.Warn("peer cluster is updating services or reconnecting too often, batching and delaying its updates",
 				"peer", p.Name, "writes_per_second", maxWritesPerSecond)
 		})
 	}
@@ -132,7 +132,7 @@ func (i *importer) enqueueMessage(ctx context.Context, m *peerlink.Message) erro
 		}
 		name := strings.ToLower(s.Name)
 		if updates[name]++; updates[name] > maxUpdatesPerService {
-			return failure.Newf(failure.Invalid, "the other cluster sent too many updates of service %.100q at once", s.Name)
+			return failure.Newf(failure.Invalid, "the peer cluster sent too many updates for service %.100q in one message", s.Name)
 		}
 		for k, in := range services[n].Put { // count what is stored, which can be much more than what was sent
 			size += in.Msgsize() - len(s.Put[k])
@@ -285,7 +285,7 @@ func (i *importer) checkServiceSize(tx *store.Txn, u *peering.Update) error {
 		size += old.Msgsize()
 	}
 	if size > maxServiceBytes {
-		return failure.Newf(failure.TooLarge, "the other cluster exports the service %.100q with more than %d bytes", u.Name, maxServiceBytes)
+		return failure.Newf(failure.TooLarge, "service %.100q exported by the peer cluster exceeds %d bytes", u.Name, maxServiceBytes)
 	}
 	return nil
 }
@@ -306,7 +306,7 @@ func (i *importer) chargeImportQuota(tx *store.Txn, size int) error {
 		l.remainingBytes -= s.Msgsize()
 	}
 	if l.remainingBytes < 0 {
-		return failure.Newf(failure.TooLarge, "the other cluster exports services of more than %d bytes", i.MaxImported)
+		return failure.Newf(failure.TooLarge, "the services exported by the peer cluster exceed %d bytes in total", i.MaxImported)
 	}
 	return nil
 }
@@ -314,12 +314,12 @@ func (i *importer) chargeImportQuota(tx *store.Txn, size int) error {
 // decodeServiceUpdate decodes and validates a service update from a peer. It rejects data that no catalog can contain.
 func decodeServiceUpdate(s *peerlink.Service) (*peering.ReceivedUpdate, error) {
 	if s == nil {
-		return nil, failure.New(failure.Invalid, "the other cluster sent an empty service")
+		return nil, failure.New(failure.Invalid, "the peer cluster sent an empty service")
 	}
 	u := &peering.ReceivedUpdate{Update: peering.Update{Name: s.Name, Remove: s.Remove, Proxies: s.Proxies}}
 	invalid := func(name string) bool { return name == "" || strings.ContainsRune(name, 0) }
 	if invalid(s.Name) {
-		return nil, failure.Newf(failure.Invalid, "the other cluster exports a service with the invalid name %.100q", s.Name)
+		return nil, failure.Newf(failure.Invalid, "the peer cluster exported a service with the invalid name %.100q", s.Name)
 	}
 	switch s.Proxies {
 	case "", api.Passing, api.Warning:
@@ -329,7 +329,7 @@ func decodeServiceUpdate(s *peerlink.Service) (*peering.ReceivedUpdate, error) {
 	for _, encoded := range s.Put {
 		in := &peering.Instance{}
 		if err := codec.Decode(encoded, in); err != nil || invalid(in.Node.Node) || invalid(in.Service.ID) || !strings.EqualFold(in.Service.Service, s.Name) {
-			return nil, failure.Newf(failure.Invalid, "the other cluster sent an invalid instance of service %.100q", s.Name)
+			return nil, failure.Newf(failure.Invalid, "the peer cluster sent an invalid instance of service %.100q", s.Name)
 		}
 		in.Service.Proxy = nil
 		if in.Status != api.Passing && in.Status != api.Warning {

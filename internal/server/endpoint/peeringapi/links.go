@@ -78,8 +78,8 @@ func (l *linkSet) enableWhileLeader(ctx context.Context) (closeAll func()) {
 }
 
 var (
-	errNotLeader = errors.New("this server does not lead its cluster any more")
-	errReplaced  = errors.New("there is a new connection")
+	errNotLeader = errors.New("this server is no longer the leader")
+	errReplaced  = errors.New("replaced by a new connection")
 )
 
 // leaderContext returns the context of the current term, or nil if this server is not the leader.
@@ -191,7 +191,7 @@ func (a *peeringAPI) acceptLoop(ctx context.Context, ln net.Listener, handshakes
 			if ctx.Err() != nil || errors.Is(err, net.ErrClosed) {
 				return
 			}
-			a.Logger.Warn("accept failed, pausing", "error", err)
+			a.Logger.Warn("failed to accept connection, will retry", "error", err)
 			backoff.Sleep(ctx, time.Second) // the process may have no free file descriptors
 			continue
 		}

@@ -34,7 +34,7 @@ func (a *peeringAPI) advertisedAddresses() (addresses []string, leader string) {
 	tx, _ := a.DB.Read()
 	all, err := peering.WANGateways(nil, tx)
 	if err != nil {
-		a.Logger.Warn("cannot read the mesh gateways", "error", err)
+		a.Logger.Warn("failed to list mesh gateways", "error", err)
 	}
 	return gatewayAddresses(all), ""
 }
@@ -46,7 +46,8 @@ func gatewayAddresses(all []peering.Gateway) (list []string) {
 	return list
 }
 
-var errNoGateway = failure.New(failure.Unavailable, "the configuration entry mesh contains PeerThroughMeshGateways, but no mesh gateway of this datacenter is healthy: run one with `ctl connect proxy -gateway=mesh -register`")
+var errNoGateway = failure.New(failure.Unavailable, "the mesh config entry sets PeerThroughMeshGateways, but this datacenter "+
+	"has no healthy mesh gateway; start one with `ctl connect proxy -gateway=mesh -register`")
 
 // newPeerDialer returns the function that connects to the servers of a peer.
 func (a *peeringAPI) newPeerDialer(p *peering.Peering) peerlink.Dialer {

@@ -68,7 +68,7 @@ func TestThroughMeshGateways(t *testing.T) {
 	const entry = `{"Kind":"mesh","Peering":{"PeerThroughMeshGateways":true}}`
 	a.writeConfigEntry("mesh", "mesh", entry)
 	b.writeConfigEntry("mesh", "mesh", entry)
-	if status, body := a.do(`POST /v1/peering/token {"PeerName":"b"}`); status == 200 || !strings.Contains(body, "no mesh gateway of this datacenter is healthy") {
+	if status, body := a.do(`POST /v1/peering/token {"PeerName":"b"}`); status == 200 || !strings.Contains(body, "this datacenter has no healthy mesh gateway") {
 		t.Errorf("a token without a gateway: %d %s", status, body)
 	}
 	server := "server.dc1.peering." + idA + ".consul"

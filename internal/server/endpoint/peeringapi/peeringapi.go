@@ -94,7 +94,7 @@ func New(d endpoint.Deps, c Config) endpoint.Endpoint {
 		e.Tasks = []leader.Task{{Name: "peerings", Run: a.reconcilePeerings}}
 	}
 	if len(c.Listeners) > 0 {
-		e.Components = []lifecycle.Component{{Name: "connections from other clusters", Run: a.servePeerListeners}}
+		e.Components = []lifecycle.Component{{Name: "peering listener", Run: a.servePeerListeners}}
 	}
 	return e
 }
@@ -114,7 +114,7 @@ func (a *peeringAPI) routes() []httpapi.Route {
 	}
 }
 
-var errDisabled = failure.New(failure.Invalid, "peering is disabled on the servers: set peering.enabled to true")
+var errDisabled = failure.New(failure.Invalid, "peering is disabled on the servers; set peering.enabled to true")
 
 // requirePeeringAccess fails unless peering is enabled and the token has the given access to it.
 func (a *peeringAPI) requirePeeringAccess(ctx context.Context, r *httpapi.Request, access authz.Access) error {
@@ -254,7 +254,7 @@ func (a *peeringAPI) handleMarkPeeringDeleted(ctx context.Context, r *httpapi.Re
 }
 
 // errPeeringNotFound is returned by updatePeering if the peering no longer exists.
-var errPeeringNotFound = failure.New(failure.NotFound, "the peering does not exist any more")
+var errPeeringNotFound = failure.New(failure.NotFound, "the peering no longer exists")
 
 // updatePeering modifies a peering: edit receives a copy of the current row, and reports whether the imported services
 // must be deleted. Nothing is written if edit changes nothing. It fails with errPeeringNotFound if the peering does not

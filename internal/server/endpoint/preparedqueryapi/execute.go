@@ -292,7 +292,7 @@ func (a *preparedQueryAPI) executeFailover(ctx context.Context, j *queryExecutio
 		}
 		nodes, err := a.ExecuteRemote(ctx, t.Datacenter, token, body)
 		if err != nil {
-			a.Logger.Warn("a prepared query could not be run in another datacenter", "datacenter", t.Datacenter, "service", j.Service.Service, logging.KeyError, err)
+			a.Logger.Warn("failed to execute prepared query in remote datacenter", "datacenter", t.Datacenter, "service", j.Service.Service, logging.KeyError, err)
 			continue
 		}
 		if len(nodes) > 0 && !bytes.Equal(nodes, []byte("[]")) {

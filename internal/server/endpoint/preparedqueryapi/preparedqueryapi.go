@@ -226,7 +226,7 @@ func (a *preparedQueryAPI) buildAuthorizedRow(ctx context.Context, r *httpapi.Re
 	case err != nil:
 		return nil, err
 	case row.Template && !auth.AllowPrefix(authz.Query, row.Name, authz.Write):
-		return nil, fmt.Errorf("%w (a template needs it for all names with this prefix)", authz.DeniedError(auth, authz.Query, row.Name, authz.Write))
+		return nil, fmt.Errorf("%w (a template requires this permission on all names with this prefix)", authz.DeniedError(auth, authz.Query, row.Name, authz.Write))
 	case row.Template:
 		return row, nil
 	case row.Name == "":

@@ -95,7 +95,7 @@ func (a *sessionAPI) parseCreateRequest(r *httpapi.Request) (*session.Session, e
 		s.NodeChecks = c.NodeChecks.value
 	}
 	if len(s.NodeChecks)+len(c.Checks.value)+len(s.ServiceChecks) > maxChecks {
-		return nil, failure.Newf(failure.TooLarge, "NodeChecks, Checks and ServiceChecks have more than %d checks together", maxChecks)
+		return nil, failure.Newf(failure.TooLarge, "NodeChecks, Checks and ServiceChecks contain more than %d checks in total", maxChecks)
 	}
 	for _, id := range c.Checks.value {
 		if !slices.Contains(s.NodeChecks, id) {
@@ -162,7 +162,7 @@ func newCheckDeniedError(auth authz.Authorizer, s *session.Session, checkID stri
 	if slices.Contains(s.NodeChecks, checkID) && !auth.Allow(authz.Node, s.Node, authz.Read) {
 		resource, name = authz.Node, s.Node
 	}
-	return fmt.Errorf("%w (for the check %q, if it exists)", authz.DeniedError(auth, resource, name, authz.Read), checkID)
+	return fmt.Errorf("%w (required for check %q, if it exists)", authz.DeniedError(auth, resource, name, authz.Read), checkID)
 }
 
 // parseSessionTTL returns a session's TTL, or 0 if it has none.

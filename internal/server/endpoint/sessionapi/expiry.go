@@ -201,7 +201,7 @@ func (a *sessionAPI) runSessionExpiry(ctx context.Context) error {
 		}
 		sessions, delays, next := a.expiry.claimExpiredBatch(time.Now())
 		if len(sessions) > 0 {
-			a.Logger.Info("sessions end: they were not renewed within their TTL", "count", len(sessions), "first", sessions[0])
+			a.Logger.Info("invalidating sessions whose TTL expired", "count", len(sessions), "first", sessions[0])
 			if failpoint.On(failpoint.SeparateUnlock) {
 				a.unlockSessionKeys(ctx, sessions)
 			}
@@ -232,7 +232,7 @@ func (a *sessionAPI) unlockSessionKeys(ctx context.Context, sessions []string) {
 func (a *sessionAPI) tryApplyExpiry(ctx context.Context, typ uint8, body codec.Message) bool {
 	_, err := a.Applier.Apply(ctx, typ, body)
 	if err != nil && ctx.Err() == nil && !failure.Is(err, failure.NoLeader) {
-		a.Logger.Warn("the end of sessions or lock-delays could not be written, and is written again", logging.KeyError, err)
+		a.Logger.Warn("failed to expire sessions or lock-delays, will retry", logging.KeyError, err)
 	}
 	return err == nil
 }

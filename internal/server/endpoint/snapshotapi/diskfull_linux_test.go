@@ -31,7 +31,7 @@ func TestIntegrationRestoreOnAFullDisk(t *testing.T) {
 	})
 	before := s.index
 	status, resp, _ := s.do("PUT", "snapshot", saved)
-	if status != 507 || !strings.HasPrefix(resp, "the snapshot could not be stored on the leader; nothing was restored: ") || !strings.Contains(resp, "no space left") {
+	if status != 507 || !strings.HasPrefix(resp, "failed to store the snapshot on the leader, nothing was restored: ") || !strings.Contains(resp, "no space left") {
 		t.Errorf("%d %s", status, resp)
 	}
 	if s.index != before || s.listKeys() != `["a","b","c","d","late"]` {

@@ -63,7 +63,7 @@ func (a *snapshotAPI) tryAcquireRestoreLock() error {
 	a.transfers.mu.Lock()
 	defer a.transfers.mu.Unlock()
 	if a.transfers.restoring {
-		return failure.New(failure.Conflict, "another snapshot is being restored; nothing was done")
+		return failure.New(failure.Conflict, "another snapshot restore is in progress; nothing was changed")
 	}
 	a.transfers.restoring = true
 	return nil
@@ -124,7 +124,7 @@ func (a *snapshotAPI) restoreFromUpload(ctx context.Context, from *upload) error
 	if err := a.applyRetryingIfRateLimited(ctx, store.TypeReplace, replace); err != nil {
 		return fmt.Errorf("restore the snapshot: %w", err)
 	}
-	a.Logger.Info("a snapshot was restored", "id", meta.ID, "index", meta.Index, "took", time.Since(start).Round(time.Millisecond))
+	a.Logger.Info("restored snapshot", "id", meta.ID, "index", meta.Index, "duration", time.Since(start).Round(time.Millisecond))
 	return nil
 }
 
@@ -159,7 +159,7 @@ func (a *snapshotAPI) raiseIndexesAfterRecovery(ctx context.Context) error {
 	defer cancel()
 	replace := &store.Replace{InPlace: true, Jump: indexJump, MinIndex: minRestoreIndexAt(time.Now())}
 	if _, err := a.Applier.Apply(ctx, store.TypeReplace, replace); err != nil {
-		return fmt.Errorf("raise the indexes after the recovery from raft/peers.json: %w", err)
+		return fmt.Errorf("advance indexes after recovery from raft/peers.json: %w", err)
 	}
 	tx, _ = a.DB.Read() // the cluster may have got its ID meanwhile
 	if info, err = clusterinfo.Get(nil, tx); err == nil {
@@ -192,7 +192,7 @@ func (a *snapshotAPI) applyStageEntry(ctx context.Context, s *store.Stage) error
 	if kind == failure.OutcomeUnknown {
 		kind = failure.Unavailable // the entry may be in the log, but changes nothing by itself
 	}
-	return failure.Newf(kind, "prepare the restore, nothing was changed: %w", err)
+	return failure.Newf(kind, "failed to prepare the restore, nothing was changed: %w", err)
 }
 
 // discardInterval is the interval at which the leader discards abandoned restores.

@@ -65,7 +65,7 @@ func New(d endpoint.Deps, c Config) endpoint.Endpoint {
 	}
 	a := &snapshotAPI{Deps: d, Config: c, localClient: client.New(c.LocalAPI)}
 	return endpoint.Endpoint{Routes: a.routes(), Tasks: []leader.Task{
-		{Name: "abandoned restores", Run: a.discardAbandonedRestores},
+		{Name: "abandoned restore cleanup", Run: a.discardAbandonedRestores},
 		{Name: "recovery", Run: a.raiseIndexesAfterRecovery},
 		{Name: "scheduled snapshots", Run: a.runScheduledSnapshots},
 	}}
@@ -153,7 +153,7 @@ func (a *snapshotAPI) handleRestoreSnapshot(ctx context.Context, r *httpapi.Requ
 		case errors.Is(err, io.EOF), errors.Is(err, io.ErrUnexpectedEOF):
 			more = false
 		case err != nil:
-			return nil, failure.Newf(failure.BadRequest, "the archive is incomplete, received %d bytes: %w; nothing was done", offset+n, err)
+			return nil, failure.Newf(failure.BadRequest, "the snapshot archive is incomplete (received %d bytes): %w; nothing was changed", offset+n, err)
 		}
 		o.Query.Set("offset", strconv.Itoa(offset))
 		if _, err := a.localClient.Put(ctx, path, o, json.RawMessage(chunk[:n]), nil); err != nil {
@@ -166,7 +166,8 @@ func (a *snapshotAPI) handleRestoreSnapshot(ctx context.Context, r *httpapi.Requ
 		var done bool
 		_, err := a.localClient.Put(ctx, path+"/finish", o, nil, &done)
 		if failure.Is(err, failure.OutcomeUnknown) {
-			return nil, failure.Newf(failure.OutcomeUnknown, "the leader failed during the restore: the state is either the old or the restored one; repeat the restore: %w", stripStatusFromError(err))
+			return nil, failure.Newf(failure.OutcomeUnknown, "the leader failed during the restore, so the snapshot was "+
+				"either fully restored or not at all; run the restore again: %w", stripStatusFromError(err))
 		}
 		if err != nil || done {
 			return &httpapi.Response{}, stripStatusFromError(err)
@@ -177,7 +178,8 @@ func (a *snapshotAPI) handleRestoreSnapshot(ctx context.Context, r *httpapi.Requ
 // wrapPreRestoreError returns the error for a request that failed before the restore began.
 func wrapPreRestoreError(err error) error {
 	if failure.Is(err, failure.OutcomeUnknown) {
-		return failure.Newf(failure.Unavailable, "the leader failed before the restore began; nothing was changed, repeat it: %w", stripStatusFromError(err))
+		return failure.Newf(failure.Unavailable, "the leader failed before the restore started and nothing was changed; run "+
+			"the restore again: %w", stripStatusFromError(err))
 	}
 	return stripStatusFromError(err)
 }

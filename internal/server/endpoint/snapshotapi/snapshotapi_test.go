@@ -192,10 +192,10 @@ func TestRejectedArchivesChangeNothing(t *testing.T) {
 	if status, resp, _ := s.do("PUT", "snapshot", nil); status != 500 || resp != "failed to decompress snapshot: EOF" {
 		t.Errorf("no archive: %d %s", status, resp)
 	}
-	if status, resp, _ := s.do("PUT", "snapshot", archiveWithState(t, "\x83\xa9LastIndex")); status != 500 || !strings.Contains(resp, "made by Consul") {
+	if status, resp, _ := s.do("PUT", "snapshot", archiveWithState(t, "\x83\xa9LastIndex")); status != 500 || !strings.Contains(resp, "cannot restore a Consul snapshot") {
 		t.Errorf("an archive of Consul: %d %s", status, resp)
 	}
-	if status, resp, _ := s.do("PUT", "snapshot", archiveWithState(t, "T\x07unknownE\x01\x00")); status != 501 || !strings.Contains(resp, `"unknown"`) || !strings.HasPrefix(resp, "ctl v9 saved the snapshot") {
+	if status, resp, _ := s.do("PUT", "snapshot", archiveWithState(t, "T\x07unknownE\x01\x00")); status != 501 || !strings.Contains(resp, `"unknown"`) || !strings.HasPrefix(resp, "the snapshot was saved by ctl v9") {
 		t.Errorf("an archive of a newer version: %d %s", status, resp)
 	}
 	if s.index != before || s.listKeys() != `["a","b"]` {
@@ -305,7 +305,7 @@ func TestTwoRestoresAtOnce(t *testing.T) {
 	first := make(chan int, 1)
 	go func() { status, _, _ := s.do("PUT", "snapshot", saved); first <- status }()
 	<-begun
-	if status, resp, _ := s.do("PUT", "snapshot", saved); status != 409 || !strings.Contains(resp, "another snapshot is being restored") {
+	if status, resp, _ := s.do("PUT", "snapshot", saved); status != 409 || !strings.Contains(resp, "another snapshot restore is in progress") {
 		t.Errorf("%d %s", status, resp)
 	}
 	close(goOn)

@@ -53,7 +53,7 @@ type transfer struct {
 func (t *transfer) close() {
 	t.timer.Stop()
 	if t.chunks != nil {
-		_ = t.chunks.CloseWithError(errors.New("the transfer has ended"))
+		_ = t.chunks.CloseWithError(errors.New("the transfer was closed"))
 	}
 	if t.upload != nil {
 		t.mu.Lock()
@@ -69,7 +69,7 @@ func (s *transferSet) add(t *transfer) (string, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.active >= maxTransfers {
-		return "", failure.Newf(failure.RateLimited, "%d snapshots are saved or restored at this server already", s.active)
+		return "", failure.Newf(failure.RateLimited, "%d snapshot saves or restores are already in progress on this server", s.active)
 	}
 	s.active++
 	id := uuid.NewString()
@@ -87,7 +87,8 @@ func (s *transferSet) getAndLock(id string) (*transfer, error) {
 	t := s.open[id]
 	s.mu.Unlock()
 	if t == nil {
-		return nil, failure.New(failure.Conflict, "the transfer of the snapshot was interrupted, because another server leads now or the agent paused; repeat it")
+		return nil, failure.New(failure.Conflict, "the snapshot transfer was interrupted because the leader changed or the "+
+			"agent stalled; try again")
 	}
 	t.mu.Lock()
 	t.timer.Reset(transferIdleTimeout)
@@ -187,7 +188,7 @@ func (a *snapshotAPI) handleReadChunk(ctx context.Context, r *httpapi.Request) (
 		}
 	case t.offset:
 	default:
-		return nil, failure.Newf(failure.BadRequest, "the next piece of the snapshot begins at %d, not at %d", t.offset, at)
+		return nil, failure.Newf(failure.BadRequest, "expected the next snapshot chunk at offset %d, got %d", t.offset, at)
 	}
 	next := make([]byte, chunkBytes)
 	n, err := io.ReadFull(t.chunks, next)
@@ -238,7 +239,7 @@ func (a *snapshotAPI) handleWriteChunk(ctx context.Context, r *httpapi.Request) 
 	}
 	defer t.mu.Unlock()
 	if t.result != nil || at > t.offset || t.upload == nil {
-		return nil, failure.Newf(failure.BadRequest, "the next piece of the snapshot begins at %d, not at %d", t.offset, at)
+		return nil, failure.Newf(failure.BadRequest, "expected the next snapshot chunk at offset %d, got %d", t.offset, at)
 	}
 	if known := t.offset - at; known < int64(len(r.Body)) {
 		t.upload.writeChunk(r.Body[known:])

@@ -38,15 +38,17 @@ func (a *snapshotAPI) newUpload() (*upload, error) {
 		case r.err == nil:
 			_, r.err = file.Seek(0, io.SeekStart)
 		case failure.Is(r.err, failure.Unsupported) && r.meta.Producer != "":
-			r.err = failure.Newf(failure.Unsupported, "%s saved the snapshot, and is newer than the leader: upgrade the servers, then restore it; nothing was changed: %w", r.meta.Producer, r.err)
+			r.err = failure.Newf(failure.Unsupported, "the snapshot was saved by %s, which is newer than the leader, so "+
+				"nothing was changed; upgrade the servers and try again: %w", r.meta.Producer, r.err)
 		}
 		_ = from.Close() // further chunks are ignored, and the error is returned at the end
 	}()
 	return r, nil
 }
 
-var errConsulArchive = failure.New(failure.Invalid, "the archive was made by Consul, whose state has another format; nothing was restored. "+
-	"`ctl migrate` copies the state of a running Consul cluster, or of a snapshot that `consul snapshot decode` has decoded")
+var errConsulArchive = failure.New(failure.Invalid, "cannot restore a Consul snapshot because it uses a different format; "+
+	"nothing was restored. Use `ctl migrate` to import from a running Consul cluster or from the output of "+
+	"`consul snapshot decode`")
 
 // newValidatingCopier returns a function that checks a state and writes it to the file.
 func (r *upload) newValidatingCopier(a *snapshotAPI) func(io.Reader) error {
@@ -74,7 +76,7 @@ func (f fileWriter) Write(b []byte) (int, error) {
 // wrapDiskFullError gives a disk-full error the kind failure.NotStored.
 func wrapDiskFullError(err error) error {
 	if disk.IsFull(err) {
-		return failure.Newf(failure.NotStored, "the snapshot could not be stored on the leader; nothing was restored: %w", err)
+		return failure.Newf(failure.NotStored, "failed to store the snapshot on the leader, nothing was restored: %w", err)
 	}
 	return err
 }

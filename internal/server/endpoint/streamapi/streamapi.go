@@ -89,7 +89,8 @@ func (a *API) handleOpenStream(ctx context.Context, r *httpapi.Request) (*httpap
 	slices.Sort(req.Topics)
 	req.Topics = slices.Compact(req.Topics)
 	if len(req.Topics) == 0 {
-		return nil, failure.New(failure.BadRequest, "no topics given: use topic=services, topic=kv:app/, or topics=members,raft for several; see docs/reference/stream.md")
+		return nil, failure.New(failure.BadRequest, "no topics specified; use topic=services or topic=kv:app/ for one topic, "+
+			"or topics=members,raft for several (see docs/reference/stream.md)")
 	}
 	if len(req.Topics) > MaxTopics {
 		return nil, newTooManyTopicsError(len(req.Topics))
@@ -98,7 +99,7 @@ func (a *API) handleOpenStream(ctx context.Context, r *httpapi.Request) (*httpap
 	if text := r.Query.Get("for"); text != "" {
 		var err error
 		if limit, err = time.ParseDuration(text); err != nil || limit <= 0 {
-			return nil, failure.Newf(failure.BadRequest, "invalid duration for=%s: use for example for=2s", text)
+			return nil, failure.Newf(failure.BadRequest, "invalid duration for=%s: use a value such as for=2s", text)
 		}
 	}
 	if dc := r.Options.Datacenter; !a.isLocalDatacenter(dc) {
@@ -152,7 +153,7 @@ type quota struct {
 // quotasForToken returns the limits that apply to a token. A token known only to another datacenter counts as
 // anonymous.
 func (a *API) quotasForToken(ctx context.Context, token string) []quota {
-	all := quota{"at this agent", MaxStreams}
+	all := quota{"on this agent", MaxStreams}
 	perCaller := quota{"without a token", maxAnonymousStreams}
 	auth, err := a.Authz.Resolve(ctx, token)
 	if err != nil {
@@ -160,9 +161,9 @@ func (a *API) quotasForToken(ctx context.Context, token string) []quota {
 	} else if _, permissive := auth.(authz.Lenient); permissive || auth.Allow(authz.Operator, "", authz.Write) {
 		return []quota{all}
 	} else if s, ok := auth.(authz.Subject); ok && s.Subject() != "" && s.Subject() != api.AnonymousAccessorID {
-		perCaller = quota{"with the token " + s.Subject(), maxTokenStreams}
+		perCaller = quota{"for token " + s.Subject(), maxTokenStreams}
 	}
-	return []quota{perCaller, {"of tokens without operator:write", maxTenantStreams}, all}
+	return []quota{perCaller, {"for tokens without operator:write", maxTenantStreams}, all}
 }
 
 // acquireQuotas counts a stream against all quotas, or fails with RateLimited and counts it against none.
@@ -208,7 +209,7 @@ func (a *API) lookupStateTopic(name string) (stream.Topic, error) {
 		}
 		known = append(known, resource.Names...)
 	}
-	return stream.Topic{}, failure.Newf(failure.BadRequest, "unknown topic %q: topics are %s and log:LEVEL", name, strings.Join(known, ", "))
+	return stream.Topic{}, failure.Newf(failure.BadRequest, "unknown topic %q: valid topics are %s and log:LEVEL", name, strings.Join(known, ", "))
 }
 
 // frameWriter serializes the lines that a stream's goroutines write.
@@ -274,7 +275,7 @@ func (a *API) writeStream(ctx context.Context, req *Request, w io.Writer) error 
 			}
 			err := a.Upstream(ctx, &state, func(lines []byte) error { _, err := o.Write(lines); return err })
 			if err == nil {
-				err = failure.New(failure.Unavailable, "the server ended the stream")
+				err = failure.New(failure.Unavailable, "the server closed the stream")
 			}
 			return err
 		})

@@ -300,8 +300,8 @@ func TestUnknownTopics(t *testing.T) {
 	for name, want := range map[string]string{
 		"sevices":    "unknown topic",
 		"checks:any": "use checks or checks:failing",
-		"service:":   "name after the colon is missing",
-		"key:":       "name after the colon is missing",
+		"service:":   "missing name after the colon",
+		"key:":       "missing name after the colon",
 		"services:x": "unknown topic",
 		"":           "unknown topic",
 		"log":        "unknown topic",

@@ -75,7 +75,7 @@ func (r *topologyReader) addTargetInstances(c *resolvedChain, target *discochain
 		return t, nil
 	}
 	if !r.canRead(authz.Service, target.Service) {
-		t.Problem = "the token may not read this service"
+		t.Problem = "the token lacks permission to read this service"
 		return t, nil
 	}
 	s, err := r.loadServiceInstances(target.Service)
@@ -84,7 +84,7 @@ func (r *topologyReader) addTargetInstances(c *resolvedChain, target *discochain
 	}
 	selects, err := catalogapi.CompileHealthFilter(target.Subset.Filter)
 	if err != nil {
-		t.Problem = "the filter of the subset is invalid: " + err.Error()
+		t.Problem = "invalid subset filter: " + err.Error()
 		return t, nil
 	}
 	if c.reached[t.Service] == nil {
@@ -103,7 +103,7 @@ func (r *topologyReader) addTargetInstances(c *resolvedChain, target *discochain
 		c.reached[t.Service][h] = usable || c.reached[t.Service][h]
 	}
 	if t.Instances == 0 && len(s.endpoints) > 0 {
-		t.Problem = "the filter of the subset selects no instance"
+		t.Problem = "the subset filter matches no instances"
 	}
 	return t, nil
 }

@@ -24,23 +24,23 @@ func (r *topologyReader) diagnoseGatewayRoute(c *Connection, kind string) (Step,
 		if bound != nil {
 			for service, routes := range bound.Services {
 				if strings.EqualFold(service, name) && len(routes) > 0 {
-					s.OK, s.Text = true, "the route "+routes[0].Name+" leads from "+c.From+" to "+name
+					s.OK, s.Text = true, "route "+routes[0].Name+" sends traffic from "+c.From+" to "+name
 					return s, nil
 				}
 			}
 		}
-		s.Text = "no route leads from " + c.From + " to " + name + ": write one of the kind http-route or tcp-route, whose parent is " + c.From
+		s.Text = "no route from " + c.From + " to " + name + ": create an http-route or tcp-route config entry whose parent is " + c.From
 		return s, nil
 	}
 	links, res, err := gateway.LinkedServices(r.ws, r.tx, c.From)
 	r.index = max(r.index, res.Index)
 	for _, l := range links {
 		if l.Kind == kind && strings.EqualFold(l.Service, name) {
-			s.OK, s.Text = true, fmt.Sprintf("clients reach %s at port %d of %s", name, l.Port, c.From)
+			s.OK, s.Text = true, fmt.Sprintf("clients reach %s on port %d of %s", name, l.Port, c.From)
 			return s, err
 		}
 	}
-	s.Text = "no port of " + c.From + " leads to " + name + ": add it to the listeners of its configuration entry, of the kind " + kind
+	s.Text = "no listener on " + c.From + " routes to " + name + ": add the service to a listener in the gateway's " + kind + " config entry"
 	return s, err
 }
 
@@ -76,7 +76,7 @@ func (r *topologyReader) diagnoseLocalMeshGateways() ([]Step, error) {
 	all, err := r.readInstances(catalog.Target{Gateways: true})
 	s := Step{Check: CheckGateway}
 	if len(all) == 0 {
-		s.Text, s.Command = "the calls need a mesh gateway in datacenter "+r.datacenter+", which has none", shellquote.FormatCommand("connect proxy -gateway=mesh -register")
+		s.Text, s.Command = "this traffic requires a mesh gateway, but datacenter "+r.datacenter+"has none", shellquote.FormatCommand("connect proxy -gateway=mesh -register")
 		return []Step{s}, err
 	}
 	return []Step{diagnoseGatewayHealth(all, "mesh gateway", "datacenter "+r.datacenter)}, err
@@ -116,21 +116,21 @@ func (r *topologyReader) diagnoseImportedService(c *Connection) ([]Step, error) 
 		return nil, err
 	}
 	r.index = max(r.index, res.Index)
-	peerName := "the cluster " + c.Peer
+	peerName := "peer " + c.Peer
 	s := Step{Check: CheckDestination}
 	switch {
 	case p == nil:
-		s.Text, s.Command = "there is no peering with the name "+c.Peer, shellquote.FormatCommand("peering list")
+		s.Text, s.Command = "no peering named "+c.Peer, shellquote.FormatCommand("peering list")
 	case found == nil:
 		s.Text, s.Command = peerName+" does not export "+c.To+", or has not connected yet", shellquote.FormatCommand("peering read -name="+shellquote.Quote(c.Peer))
 	case len(p.Remote.Gateways) == 0:
-		s.Text = peerName + " has no healthy mesh gateway, through which it would accept the calls"
+		s.Text = peerName + " has no healthy mesh gateway to accept the traffic"
 	case found.Proxies == "":
-		s.Text = c.To + " has no proxy in " + peerName
+		s.Text = c.To + " has no sidecar proxy in " + peerName
 	case found.Proxies == api.Critical:
 		s.Text = "no proxy of " + c.To + " in " + peerName + " is healthy"
 	default:
-		s.OK, s.Text = true, c.To+" is healthy in "+peerName+", whose intentions decide about the calls"
+		s.OK, s.Text = true, c.To+" is healthy in "+peerName+"; that cluster's intentions apply to this traffic"
 	}
 	return append(steps, s), nil
 }
@@ -142,12 +142,12 @@ func (r *topologyReader) diagnoseExportedService(c *Connection) ([]Step, error) 
 		return nil, err
 	}
 	r.index = max(r.index, res.Index)
-	s := Step{Check: CheckExport, Text: c.To + " is exported to the cluster " + c.Peer}
+	s := Step{Check: CheckExport, Text: c.To + " is exported to peer " + c.Peer}
 	for _, name := range all.ServicesForPeer(c.Peer) {
 		s.OK = s.OK || strings.EqualFold(name, c.To)
 	}
 	if !s.OK {
-		s.Text = c.To + " is not exported to the cluster " + c.Peer
+		s.Text = c.To + " is not exported to peer " + c.Peer
 		s.Command = shellquote.FormatCommand("services export -name=" + shellquote.Quote(c.To) + " -consumer-peers=" + shellquote.Quote(c.Peer))
 	}
 	steps, err := r.diagnoseLocalMeshGateways()
@@ -159,7 +159,7 @@ func (r *topologyReader) diagnoseExternalService(c *Connection, to *serviceInsta
 	if len(to.endpoints) == 0 {
 		return []Step{{
 			Check:   CheckGateway,
-			Text:    "the terminating gateway " + to.terminatingGateways[0] + ", which leads to " + c.To + ", is not registered",
+			Text:    "terminating gateway " + to.terminatingGateways[0] + "for " + c.To + "is not registered",
 			Command: shellquote.FormatCommand("connect proxy -gateway=terminating -register -service=" + shellquote.Quote(to.terminatingGateways[0])),
 		}}, nil
 	}
@@ -173,9 +173,9 @@ func (r *topologyReader) diagnoseExternalService(c *Connection, to *serviceInsta
 	defaults, _ := configentry.Entries{Tx: r.tx, Watch: r.ws, Index: &r.index}.Entry(entry.KindServiceDefaults, c.To).(*entry.ServiceDefaults)
 	switch {
 	case defaults != nil && defaults.Destination != nil:
-		s.OK, s.Text = true, "the addresses of "+c.To+" are outside the mesh, and are not checked"
+		s.OK, s.Text = true, "the addresses of "+c.To+" are outside the mesh and are not checked"
 	case len(to.nonMesh) == 0:
-		s.Text = c.To + " has neither instances nor addresses: register it, or write its destination to service-defaults"
+		s.Text = c.To + " has no instances or addresses: register it, or set a destination in its service-defaults"
 	default:
 		if s.OK, s.Text = up > 0, formatHealthSummary(up, len(to.nonMesh), "instance", c.To); !s.OK {
 			s.Command = shellquote.FormatCommand("why", c.To)

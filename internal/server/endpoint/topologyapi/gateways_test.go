@@ -39,10 +39,10 @@ func TestGateways(t *testing.T) {
 		far    = `{"Kind":"service-resolver","Name":"db","Redirect":{"Datacenter":"dc2"}}`
 		local  = `{"Kind":"proxy-defaults","Name":"global","MeshGateway":{"Mode":"local"}}`
 		west   = `sidecar web {"DestinationName":"mysql","DestinationPeer":"west","LocalBindPort":9191}`
-		access = "yes the default of the cluster allows the calls"
+		access = "yes the default intention policy allows this traffic"
 		caller = "yes the proxy of web is healthy"
-		to     = caller + "\nyes web reaches db at 127.0.0.1:9191, an upstream of its proxy\n" + access
-		toWest = caller + "\nyes web reaches mysql at 127.0.0.1:9191, an upstream of its proxy\n"
+		to     = caller + "\nyes web reaches db at 127.0.0.1:9191 through a proxy upstream\n" + access
+		toWest = caller + "\nyes web reaches mysql at 127.0.0.1:9191 through a proxy upstream\n"
 	)
 	for _, c := range []struct {
 		name, call string
@@ -53,29 +53,29 @@ func TestGateways(t *testing.T) {
 	}{
 		{
 			name: "an ingress gateway", call: "front db", writes: []string{"gateway front ingress-gateway", front, "sidecar db"},
-			want: "yes the instance of front is healthy\nyes clients reach db at port 3306 of front\n" + access + "\nyes the instance of db is healthy",
+			want: "yes the instance of front is healthy\nyes clients reach db on port 3306 of front\n" + access + "\nyes the instance of db is healthy",
 		},
 		{
 			name: "an ingress gateway without the service", call: "front web", writes: []string{"gateway front ingress-gateway", "failing front", front, "sidecar web"},
-			want: "no the instance of front fails its checks; ctl why front\n" +
-				"no no port of front leads to web: add it to the listeners of its configuration entry, of the kind ingress-gateway\n" + access + "\nyes the instance of web is healthy",
+			want: "no the instance of front is failing health checks; ctl why front\n" +
+				"no no listener on front routes to web: add the service to a listener in the gateway's ingress-gateway config entry\n" + access + "\nyes the instance of web is healthy",
 		},
 		{
 			name: "an API gateway without a route", call: "gw db", writes: []string{"gateway gw api-gateway", "sidecar db"},
-			want: "yes the instance of gw is healthy\nno no route leads from gw to db: write one of the kind http-route or tcp-route, whose parent is gw\n" +
+			want: "yes the instance of gw is healthy\nno no route from gw to db: create an http-route or tcp-route config entry whose parent is gw\n" +
 				access + "\nyes the instance of db is healthy",
 		},
 		{
 			name: "a terminating gateway", call: "web db", writes: []string{"sidecar web " + toDB, "service db", "failing db", behind, "gateway outside terminating-gateway"},
-			want: to + "\nyes the terminating gateway of db is healthy\nno the instance of db fails its checks; ctl why db",
+			want: to + "\nyes the terminating gateway of db is healthy\nno the instance of db is failing health checks; ctl why db",
 		},
 		{
 			name: "a terminating gateway that does not run", call: "web db", writes: []string{"sidecar web " + toDB, "service db", behind},
-			want: to + "\nno the terminating gateway outside, which leads to db, is not registered; ctl connect proxy -gateway=terminating -register -service=outside",
+			want: to + "\nno terminating gateway outside for db is not registered; ctl connect proxy -gateway=terminating -register -service=outside",
 		},
 		{
 			name: "another datacenter without gateways here", call: "web db", writes: []string{"sidecar web " + toDB, far, local},
-			want: to + "\nno the calls need a mesh gateway in datacenter dc1, which has none; ctl connect proxy -gateway=mesh -register\n" +
+			want: to + "\nno this traffic requires a mesh gateway, but datacenter dc1 has none; ctl connect proxy -gateway=mesh -register\n" +
 				"yes the instances of db in datacenter dc2 are not checked here; ctl why -datacenter=dc2 db",
 		},
 		{
@@ -85,39 +85,39 @@ func TestGateways(t *testing.T) {
 		{
 			name: "gateways that only the upstream selects", call: "web db",
 			writes: []string{`sidecar web {"DestinationName":"db","LocalBindPort":9191,"MeshGateway":{"Mode":"local"}}`, far, "gateway mg mesh-gateway", "failing mg"},
-			want: to + "\nno the mesh gateway of datacenter dc1 fails its checks; ctl why mg\n" +
+			want: to + "\nno the mesh gateway of datacenter dc1 is failing health checks; ctl why mg\n" +
 				"yes the instances of db in datacenter dc2 are not checked here; ctl why -datacenter=dc2 db",
 		},
 		{
 			name: "another cluster", call: "web mysql", writes: []string{west}, peer: func(s *server) { s.addPeering(true, "passing") },
-			want: toWest + "yes mysql is healthy in the cluster west, whose intentions decide about the calls",
+			want: toWest + "yes mysql is healthy in peer west; that cluster's intentions apply to this traffic",
 		},
 		{
 			name: "another cluster without a gateway", call: "web mysql", writes: []string{west}, peer: func(s *server) { s.addPeering(false, "passing") },
-			want: toWest + "no the cluster west has no healthy mesh gateway, through which it would accept the calls",
+			want: toWest + "no peer west has no healthy mesh gateway to accept the traffic",
 		},
 		{
 			name: "another cluster that does not export the service", call: "web mysql", writes: []string{west}, peer: func(s *server) { s.addPeering(true, "") },
-			want: toWest + "no the cluster west does not export mysql, or has not connected yet; ctl peering read -name=west",
+			want: toWest + "no peer west does not export mysql, or has not connected yet; ctl peering read -name=west",
 		},
 		{
 			name: "an unknown cluster", call: "web mysql", writes: []string{west},
-			want: toWest + "no there is no peering with the name west; ctl peering list",
+			want: toWest + "no no peering named west; ctl peering list",
 		},
 		{
 			name: "a redirect to another cluster", call: "web db", peer: func(s *server) { s.addPeering(true, "critical") },
 			writes: []string{"sidecar web " + toDB, `{"Kind":"service-resolver","Name":"db","Redirect":{"Service":"mysql","Peer":"west"}}`},
-			want:   strings.TrimSuffix(to, access) + "no no proxy of mysql in the cluster west is healthy",
+			want:   strings.TrimSuffix(to, access) + "no no proxy of mysql in peer west is healthy",
 		},
 		{
 			name: "a caller of another cluster", call: "x web", writes: []string{"sidecar web", `{"Kind":"service-intentions","Name":"web","Sources":[{"Name":"x","Peer":"west","Action":"allow"}]}`},
-			want: "no web is not exported to the cluster west; ctl services export -name=web -consumer-peers=west\n" +
-				"no the calls need a mesh gateway in datacenter dc1, which has none; ctl connect proxy -gateway=mesh -register\n" +
-				"yes the intention west/x => web allows the calls\nyes the instance of web is healthy",
+			want: "no web is not exported to peer west; ctl services export -name=web -consumer-peers=west\n" +
+				"no this traffic requires a mesh gateway, but datacenter dc1 has none; ctl connect proxy -gateway=mesh -register\n" +
+				"yes intention west/x => web allows this traffic\nyes the instance of web is healthy",
 		},
 		{
 			name: "a gRPC program", call: "web api", writes: []string{"native api"},
-			want: "yes web has no proxy, which only gRPC programs do not need; ctl connect grpc web\nyes gRPC programs reach api as xds:///api\n" + access + "\nyes the instance of api is healthy",
+			want: "yes web has no sidecar proxy, so it can connect only as a proxyless gRPC client; ctl connect grpc web\nyes gRPC clients reach api as xds:///api\n" + access + "\nyes the instance of api is healthy",
 		},
 	} {
 		t.Run(c.name, func(t *testing.T) {

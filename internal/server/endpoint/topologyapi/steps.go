@@ -84,8 +84,8 @@ func (r *topologyReader) diagnoseDownstream(c *Connection) ([]Step, error) {
 		grpc, err := r.supportsProxylessGRPC(c)
 		if grpc || err != nil {
 			return []Step{
-				{Check: CheckSource, OK: true, Text: c.From + " has no proxy, which only gRPC programs do not need", Command: shellquote.FormatCommand("connect grpc", c.From)},
-				{Check: CheckUpstream, OK: true, Text: "gRPC programs reach " + cmp.Or(c.Upstream, c.To) + " as xds:///" + cmp.Or(c.Upstream, c.To)},
+				{Check: CheckSource, OK: true, Text: c.From + " has no sidecar proxy, so it can connect only as a proxyless gRPC client", Command: shellquote.FormatCommand("connect grpc", c.From)},
+				{Check: CheckUpstream, OK: true, Text: "gRPC clients reach " + cmp.Or(c.Upstream, c.To) + " as xds:///" + cmp.Or(c.Upstream, c.To)},
 			}, err
 		}
 	}
@@ -103,7 +103,7 @@ func diagnoseSourceInMesh(c *Connection, from *serviceInstances) Step {
 	case !from.registered:
 		s.Text, s.Command = c.From+" is not registered", shellquote.FormatCommand("why", c.From)
 	case len(from.proxies) == 0:
-		s.Text = c.From + " has no proxy: add connect { sidecar_service {} } to its registration"
+		s.Text = c.From + " has no sidecar proxy: add connect { sidecar_service {} } to its registration"
 	default:
 		s.OK, s.Text = from.healthy > 0, formatHealthSummary(from.healthy, len(from.proxies), label, c.From)
 		if !s.OK {
@@ -118,7 +118,7 @@ func formatHealthSummary(healthy, all int, label, service string) string {
 	if all == 1 {
 		state := "is healthy"
 		if healthy == 0 {
-			state = "fails its checks"
+			state = "is failing health checks"
 		}
 		return "the " + label + " of " + service + " " + state
 	}
@@ -127,7 +127,7 @@ func formatHealthSummary(healthy, all int, label, service string) string {
 		plural = "proxies"
 	}
 	if healthy == 0 {
-		return fmt.Sprintf("all %d %s of %s fail their checks", all, plural, service)
+		return fmt.Sprintf("all %d %s of %s are failing health checks", all, plural, service)
 	}
 	return fmt.Sprintf("%d of %d %s of %s are healthy", healthy, all, plural, service)
 }
@@ -138,16 +138,16 @@ func diagnoseUpstreamConfig(c *Connection, from *serviceInstances) Step {
 	s := Step{Check: CheckUpstream, OK: true}
 	switch {
 	case c.Proxies > 0 && c.Address != "":
-		s.Text = c.From + " reaches " + name + " at " + c.Address + ", an upstream of its proxy"
+		s.Text = c.From + " reaches " + name + " at " + c.Address + "through a proxy upstream"
 	case c.Proxies > 0:
-		s.Text = fmt.Sprintf("%d of %d proxies of %s have the upstream %s", c.Proxies, len(from.proxies), c.From, name)
+		s.Text = fmt.Sprintf("%d of %d %s proxies have %s as an upstream", c.Proxies, len(from.proxies), c.From, name)
 	case from.native:
-		s.Text = c.From + " connects itself, without a proxy"
+		s.Text = c.From + " connects natively, without a proxy"
 	case from.transparent:
-		s.Text = c.From + " has a transparent proxy, which needs no upstream"
+		s.Text = c.From + " uses a transparent proxy, so no upstream is required"
 	default:
 		s.OK = false
-		s.Text = fmt.Sprintf("no proxy of %s has the upstream %s: add it to the registration, with a local_bind_port", c.From, name)
+		s.Text = fmt.Sprintf("%s has no upstream for %s: add one with a local_bind_port to its proxy registration", c.From, name)
 	}
 	return s
 }
@@ -156,18 +156,18 @@ func diagnoseUpstreamConfig(c *Connection, from *serviceInstances) Step {
 // proxy.
 func diagnoseIntention(c *Connection, i *intention.Intention, native bool) Step {
 	s := Step{Check: CheckIntention, OK: c.Result != ResultDeny}
-	by := "the default of the cluster"
+	by := "the default intention policy"
 	switch {
 	case c.Intention != nil:
-		by = "the intention " + c.Intention.String()
+		by = "intention " + c.Intention.String()
 	case i != nil:
 		by = "an intention"
 	}
-	verb := " allows the calls"
+	verb := " allows this traffic"
 	named := c.From != AllServices && c.To != AllServices && c.Peer == ""
 	switch c.Result {
 	case ResultDeny:
-		verb = " denies the calls"
+		verb = " denies this traffic"
 		if named {
 			s.Command = shellquote.FormatCommand("intention create", c.From, c.To)
 			if i != nil && i.SourceName == c.From && i.DestinationName == c.To {
@@ -175,7 +175,7 @@ func diagnoseIntention(c *Connection, i *intention.Intention, native bool) Step 
 			}
 		}
 	case ResultPermissions:
-		verb = " decides about each request"
+		verb = " applies L7 permissions to each request"
 		if named {
 			s.Command = shellquote.FormatCommand("intention check -path /", c.From, c.To)
 		}
@@ -183,10 +183,10 @@ func diagnoseIntention(c *Connection, i *intention.Intention, native bool) Step 
 	if i != nil && c.Result != ResultDeny && i.IsL7() {
 		tokens := intention.JWTProviderNames([]intention.Intention{*i})
 		if len(tokens) > 0 && c.Intention != nil {
-			verb += ", and requires a JSON Web Token of " + strings.Join(tokens, " or ")
+			verb += "and requires a JWT from " + strings.Join(tokens, " or ")
 		}
 		if !native || len(tokens) > 0 {
-			verb += "; only Envoy can check that, and the built-in proxy refuses all connections"
+			verb += "; only Envoy can enforce this, so the built-in proxy rejects all connections"
 		}
 	}
 	s.Text = by + verb
@@ -210,7 +210,7 @@ func (r *topologyReader) diagnoseDestination(c *Connection) ([]Step, error) {
 		return nil, err
 	}
 	if chain.Problem != "" {
-		s.Text, s.Command = "the configuration entries contradict each other: "+chain.Problem, shellquote.FormatCommand("config chain", cmp.Or(c.Upstream, c.To))
+		s.Text, s.Command = "conflicting config entries: "+chain.Problem, shellquote.FormatCommand("config chain", cmp.Or(c.Upstream, c.To))
 		return []Step{s}, nil
 	}
 	to, err := r.loadServiceInstances(c.To)
@@ -237,11 +237,11 @@ func (r *topologyReader) diagnoseDestination(c *Connection) ([]Step, error) {
 	case !to.registered:
 		s.Text, s.Command = c.To+" is not registered", shellquote.FormatCommand("why", c.To)
 	case len(to.endpoints) == 0:
-		s.Text = c.To + " has no proxy: add connect { sidecar_service {} } to its registration"
+		s.Text = c.To + " has no sidecar proxy: add connect { sidecar_service {} } to its registration"
 	case instances == 0 && problem != "":
 		s.Text, s.Command = problem, shellquote.FormatCommand("config chain", cmp.Or(c.Upstream, c.To))
 	case instances == 0:
-		s.Text, s.Command = "configuration entries send the calls to other services", shellquote.FormatCommand("config chain", cmp.Or(c.Upstream, c.To))
+		s.Text, s.Command = "config entries route this traffic to other services", shellquote.FormatCommand("config chain", cmp.Or(c.Upstream, c.To))
 	case proxy != "":
 		s.Text, s.Command = formatHealthSummary(0, instances, "proxy", c.To), shellquote.FormatCommand("why", proxy)
 	default:

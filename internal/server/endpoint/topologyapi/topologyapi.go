@@ -50,7 +50,7 @@ func (a *topologyAPI) handleGetTopology(ctx context.Context, r *httpapi.Request)
 	}
 	service := r.Query.Get("service") // not in the path, from which browsers remove names such as ".."
 	if service == "" {
-		return nil, failure.New(failure.BadRequest, "The parameter service is missing")
+		return nil, failure.New(failure.BadRequest, "Missing service parameter")
 	}
 	wanted := []string{service}
 	to := r.Query.Get("to")

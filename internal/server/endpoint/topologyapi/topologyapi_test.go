@@ -199,30 +199,30 @@ func TestSteps(t *testing.T) {
 		failed string // the text and command of the first step that is not met
 	}{
 		{"nothing is registered", nil, "web is not registered; ctl why web"},
-		{"no proxy", []string{"service web"}, "web has no proxy: add connect { sidecar_service {} } to its registration"},
-		{"the proxy fails", append(working, "critical web"), "the proxy of web fails its checks; ctl why web-sidecar-proxy"},
-		{"no upstream", []string{"sidecar web", "sidecar db"}, "no proxy of web has the upstream db: add it to the registration, with a local_bind_port"},
+		{"no proxy", []string{"service web"}, "web has no sidecar proxy: add connect { sidecar_service {} } to its registration"},
+		{"the proxy fails", append(working, "critical web"), "the proxy of web is failing health checks; ctl why web-sidecar-proxy"},
+		{"no upstream", []string{"sidecar web", "sidecar db"}, "web has no upstream for db: add one with a local_bind_port to its proxy registration"},
 		{"a transparent proxy needs none", []string{"transparent web", "sidecar db"}, ""},
 		{"all works", working, ""},
-		{"denied for all", append(working, intentionEntry("*", "db", "deny")), "the intention * => db denies the calls; ctl intention create web db"},
-		{"denied for one", append(working, intentionEntry("web", "db", "deny")), "the intention web => db denies the calls; ctl intention create -replace web db"},
+		{"denied for all", append(working, intentionEntry("*", "db", "deny")), "intention * => db denies this traffic; ctl intention create web db"},
+		{"denied for one", append(working, intentionEntry("web", "db", "deny")), "intention web => db denies this traffic; ctl intention create -replace web db"},
 		{"the destination is not registered", working[:2], "db is not registered; ctl why db"},
-		{"the destination has no proxy", working[:3], "db has no proxy: add connect { sidecar_service {} } to its registration"},
-		{"the destination fails, and so does its proxy", append(working, "failing db", "critical db"), "the instance of db fails its checks; ctl why db"},
-		{"the destination fails, but its proxy passes", append(working, "failing db"), "the instance of db fails its checks; ctl why db"},
-		{"only the proxy of the destination fails", append(working, "critical db"), "the proxy of db fails its checks; ctl why db-sidecar-proxy"},
+		{"the destination has no proxy", working[:3], "db has no sidecar proxy: add connect { sidecar_service {} } to its registration"},
+		{"the destination fails, and so does its proxy", append(working, "failing db", "critical db"), "the instance of db is failing health checks; ctl why db"},
+		{"the destination fails, but its proxy passes", append(working, "failing db"), "the instance of db is failing health checks; ctl why db"},
+		{"only the proxy of the destination fails", append(working, "critical db"), "the proxy of db is failing health checks; ctl why db-sidecar-proxy"},
 		{
 			"an empty subset", append(working, `{"Kind":"service-resolver","Name":"db","DefaultSubset":"v2","Subsets":{"v2":{"Filter":"Service.Meta.version == \"2\""}}}`),
-			"the filter of the subset selects no instance; ctl config chain db",
+			"the subset filter matches no instances; ctl config chain db",
 		},
 		{
 			"a redirect to another service",
 			[]string{"transparent web", "sidecar db", "sidecar spare", intentionEntry("web", "db", "allow"), `{"Kind":"service-resolver","Name":"db","Redirect":{"Service":"spare"}}`},
-			"configuration entries send the calls to other services; ctl config chain db",
+			"config entries route this traffic to other services; ctl config chain db",
 		},
 		{
 			"failover to another service", append(working, "critical db", "sidecar spare", `{"Kind":"service-resolver","Name":"db","Failover":{"*":{"Service":"spare"}}}`),
-			"the proxy of db fails its checks; ctl why db-sidecar-proxy",
+			"the proxy of db is failing health checks; ctl why db-sidecar-proxy",
 		},
 	} {
 		t.Run(c.name, func(t *testing.T) {
@@ -255,8 +255,8 @@ func TestJWTIntentions(t *testing.T) {
 	s.applyWrites("service web", "sidecar web "+toDB, "service db", "sidecar db",
 		`{"Kind":"jwt-provider","Name":"okta","JSONWebKeySet":{"Local":{"Filename":"/keys"}}}`,
 		`{"Kind":"service-intentions","Name":"db","Sources":[{"Name":"web","Action":"allow"}],"JWT":{"Providers":[{"Name":"okta"}]}}`)
-	const want = "the intention web => db allows the calls, and requires a JSON Web Token of okta; " +
-		"only Envoy can check that, and the built-in proxy refuses all connections"
+	const want = "intention web => db allows this traffic and requires a JWT from okta; " +
+		"only Envoy can enforce this, so the built-in proxy rejects all connections"
 	for _, call := range s.getTopology("web&to=db", "").Connections {
 		for _, step := range call.Steps {
 			if call.From == "web" && call.To == "db" && step.Check == topologyapi.CheckIntention && (step.Text != want || !step.OK) {
@@ -346,7 +346,7 @@ func TestHiddenServices(t *testing.T) {
 	}
 	got, err := json.Marshal(found.Chains["web"])
 	want := `{"Protocol":"tcp","Rules":[{"Requests":"all","Shares":[{"Percent":100,"Targets":[{"Service":"web","Instances":1,"Healthy":1},` +
-		`{"Service":"secret","Instances":0,"Healthy":0,"Problem":"the token may not read this service"}]}]}]}`
+		`{"Service":"secret","Instances":0,"Healthy":0,"Problem":"the token lacks permission to read this service"}]}]}]}`
 	if err != nil || string(got) != want {
 		t.Errorf("chain\n%s, %v\nwant\n%s", got, err, want)
 	}

@@ -146,7 +146,7 @@ func (a *txnAPI) parseTxnRequest(r *httpapi.Request) ([]*txn.Op, error) {
 func (a *txnAPI) convertOperation(j *operation) (*txn.Op, error) {
 	o := &txn.Op{}
 	if !j.setObjectAndVerb(o) {
-		return nil, failure.New(failure.BadRequest, "Failed to parse body: an operation has only one of KV, Node, Service and Check")
+		return nil, failure.New(failure.BadRequest, "Failed to parse body: an operation must contain only one of KV, Node, Service or Check")
 	}
 	var err error
 	switch o.On {

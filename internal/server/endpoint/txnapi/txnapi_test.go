@@ -153,7 +153,7 @@ func TestResponsesMatchConsul(t *testing.T) {
 		{`[{"Node":{"Verb":"bogus","Node":{"Node":"s1"}}}]`, 409, `unknown Node verb "bogus"`},
 		{`[{"Service":{"Verb":"get","Node":"s1","Service":{"ID":"no"}}}]`, 409, `service "no" on node "s1" doesn't exist`},
 		{`[{"Service":{"Verb":"set","Node":"no","Service":{"Service":"w"}}}]`, 409, `Missing node registration`},
-		{`[{"Service":{"Verb":"set","Node":"s1","Service":{"Service":"consul"}}}]`, 409, `The service "consul" is reserved: the leader registers each server with this name`},
+		{`[{"Service":{"Verb":"set","Node":"s1","Service":{"Service":"consul"}}}]`, 409, `The service name "consul" is reserved for servers, which the leader registers automatically`},
 		{`[{"Check":{"Verb":"get","Check":{"Node":"s1","CheckID":"no"}}}]`, 409, `check "no" on node "s1" doesn't exist`},
 		{`[{"Check":{"Verb":"set","Check":{"Node":"s1","Name":"x","ServiceID":"no"}}}]`, 409, `Missing service registration`},
 		{`[{"Node":{"Verb":"set","Node":{"Node":"n1","Address":"10.0.0.1"}}},{"Service":{"Verb":"set","Node":"n1","Service":{"Service":"web","Port":80}}},` +
@@ -168,7 +168,7 @@ func TestResponsesMatchConsul(t *testing.T) {
 		{`[{"Node":{"Verb":"delete","Node":{"Node":"n1"}}}]`, 200, `{"Results":[],"Errors":null}`},
 		{``, 400, `Failed to parse body: EOF`},
 		{`[{"KV":{"Verb":"set","Key":"a","Value":"!"}}]`, 400, `Failed to parse body: illegal base64 data at input byte 0`},
-		{`[{"KV":{"Verb":"set","Key":"a"},"Node":{"Verb":"get"}}]`, 400, `Failed to parse body: an operation has only one of KV, Node, Service and Check (operation 0)`},
+		{`[{"KV":{"Verb":"set","Key":"a"},"Node":{"Verb":"get"}}]`, 400, `Failed to parse body: an operation must contain only one of KV, Node, Service or Check (operation 0)`},
 		{`[` + strings.Repeat(`{},`, 128) + `{}]`, 413, `Transaction contains too many operations (129 > 128)`},
 		{`[{"KV":{"Verb":"set","Key":"a","Value":"` + strings.Repeat("QUFB", 34) + `"}}]`, 413, `Value for key "a" is too large (102 > 100 bytes) (operation 0)`},
 	} {

@@ -129,7 +129,8 @@ func maxBracketDepth(text string) (maxSeen int) {
 func Parse(text string) ([]Rule, error) {
 	switch n := maxBracketDepth(text); {
 	case len(text) > maxTextBytes:
-		return nil, failure.Newf(failure.Invalid, "Failed to parse ACL rules: %d bytes exceed the limit of %d; divide them into several policies", len(text), maxTextBytes)
+		return nil, failure.Newf(failure.Invalid, "Failed to parse ACL rules: %d bytes exceed the limit of %d; split the "+
+			"rules across multiple policies", len(text), maxTextBytes)
 	case n > maxDepth:
 		return nil, failure.Newf(failure.Invalid, "Failed to parse ACL rules: %d nested brackets exceed the limit of %d", n, maxDepth)
 	}
@@ -144,7 +145,7 @@ func Parse(text string) ([]Rule, error) {
 	var p parser
 	root, ok := v.Data.(hclfile.Object)
 	if !ok {
-		return nil, p.syntaxError(v.At, "the rules are %s, not an object", v.Describe())
+		return nil, p.syntaxError(v.At, "rules must be an object, not %s", v.Describe())
 	}
 	for _, m := range root {
 		if err := p.parseResource(m); err != nil {
@@ -175,7 +176,7 @@ func (p *parser) parseResource(m hclfile.Member) error {
 	r := Rule{Resource: authz.Resource(name), Prefix: prefix}
 	hasNames, known := namedResources[r.Resource]
 	if !known || prefix && !hasNames {
-		return p.syntaxError(m.KeyAt, "there is no resource %q%s", m.Key, suggest.Hint(word, topLevelKeywords()))
+		return p.syntaxError(m.KeyAt, "unknown resource %q%s", m.Key, suggest.Hint(word, topLevelKeywords()))
 	}
 	if hasNames {
 		return p.parseNamedRules(r, m.Value)
@@ -203,12 +204,12 @@ func (p *parser) parseNamedRules(r Rule, v hclfile.Value) error {
 	}
 	o, ok := v.Data.(hclfile.Object)
 	if !ok {
-		return p.syntaxError(v.At, `%s needs a name: write %s "NAME" { policy = "read" }`, r.Resource, r.Resource)
+		return p.syntaxError(v.At, `%s requires a name, as in %s "NAME" { policy = "read" }`, r.Resource, r.Resource)
 	}
 	for _, m := range o {
 		r.Name, r.Line = m.Key, m.KeyAt.Line
 		if _, literal := m.Value.Data.(string); literal {
-			return p.syntaxError(m.KeyAt, `%s needs a name: write %s "NAME" { %s = … }`, r.Resource, r.Resource, m.Key)
+			return p.syntaxError(m.KeyAt, `%s requires a name, as in %s "NAME" { %s = … }`, r.Resource, r.Resource, m.Key)
 		}
 		if err := p.parseRuleBody(r, m.Value, m.KeyAt); err != nil {
 			return err
@@ -227,7 +228,7 @@ func (p *parser) parseRuleBody(r Rule, v hclfile.Value, at hclfile.Origin) error
 		r.Level, r.Intentions = 0, 0
 		o, ok := body.Data.(hclfile.Object)
 		if !ok {
-			return p.invalidPolicyError(string(r.Resource), body.At, "the rule for %q is %s, not an object", r.Name, body.Describe())
+			return p.invalidPolicyError(string(r.Resource), body.At, "the rule for %q must be an object, not %s", r.Name, body.Describe())
 		}
 		for _, m := range o {
 			var err error
@@ -239,16 +240,16 @@ func (p *parser) parseRuleBody(r Rule, v hclfile.Value, at hclfile.Origin) error
 			case word == "sentinel": // ignored: belongs to another Consul edition
 			default:
 				if _, nested := m.Value.Data.(hclfile.Object); nested || isList(m.Value) {
-					return p.invalidPolicyError(string(r.Resource), m.KeyAt, "the rule has a second name, %q", m.Key)
+					return p.invalidPolicyError(string(r.Resource), m.KeyAt, "unexpected second name %q in rule", m.Key)
 				}
-				return p.invalidPolicyError(string(r.Resource), m.KeyAt, "the rule for %q has the unknown member %q%s", r.Name, m.Key, suggest.Hint(word, []string{"policy", "intentions"}))
+				return p.invalidPolicyError(string(r.Resource), m.KeyAt, "the rule for %q has an unknown field %q%s", r.Name, m.Key, suggest.Hint(word, []string{"policy", "intentions"}))
 			}
 			if err != nil {
 				return err
 			}
 		}
 		if r.Level == 0 {
-			return p.invalidPolicyError(string(r.Resource), at, "the rule for %q has no policy", r.Name)
+			return p.invalidPolicyError(string(r.Resource), at, "the rule for %q is missing the policy field", r.Name)
 		}
 		p.rules = append(p.rules, r)
 	}
@@ -269,7 +270,7 @@ func (p *parser) parseLevel(kind string, v hclfile.Value, r Rule) (Level, hclfil
 		if r.Resource == authz.Key {
 			valid = "read, list, write and deny"
 		}
-		return 0, v.At, p.invalidPolicyError(kind, v.At, "%s is no level; there are %s", v.Describe(), valid)
+		return 0, v.At, p.invalidPolicyError(kind, v.At, "%s is not a valid access level; valid levels are %s", v.Describe(), valid)
 	}
 	return l, v.At, nil
 }

@@ -10,13 +10,13 @@ import (
 
 func TestInvalidRulesAreRejected(t *testing.T) {
 	for _, c := range []struct{ text, want string }{
-		{`key "a" { policy = "foo" }`, `Invalid key policy: at 1:20: the string "foo" is no level; there are read, list, write and deny`},
-		{`key "a" { }`, `Invalid key policy: at 1:5: the rule for "a" has no policy`},
+		{`key "a" { policy = "foo" }`, `Invalid key policy: at 1:20: the string "foo" is not a valid access level; valid levels are read, list, write and deny`},
+		{`key "a" { }`, `Invalid key policy: at 1:5: the rule for "a" is missing the policy field`},
 		{`key "a" "b" { policy = "read" }`, `Invalid key policy`},
 		{`agent "a" { policy = "list" }`, `Invalid agent policy`},
 		{`service "a" { intentions = "read" }`, `Invalid service policy`},
 		{`service "a" { policy = "read" intentions = "x" }`, `Invalid service intentions policy`},
-		{`{"service":[{"app":[{"policy":"write"}],"intentions":"read"}]}`, "service needs a name"},
+		{`{"service":[{"app":[{"policy":"write"}],"intentions":"read"}]}`, "service requires a name"},
 		{`acl = "list"`, `Invalid acl policy`},
 		{`operator = "x"`, `Invalid operator policy`},
 		{`acl { policy = "read" }`, `Invalid acl policy`},
@@ -25,10 +25,10 @@ func TestInvalidRulesAreRejected(t *testing.T) {
 		{`acl: "read"`, "Failed to parse ACL rules: At 1:4"},
 		{`key = 1`, "Failed to parse ACL rules: At 1:7"},
 		{`[]`, "Failed to parse ACL rules: At 1:1"},
-		{`key { policy = "read" }`, "key needs a name"},
-		{"\n" + `serivce "a" { policy = "deny" }`, `At 2:1: there is no resource "serivce"; did you mean service?`},
-		{`service "a" { polciy = "deny" }`, `unknown member "polciy"; did you mean policy?`},
-		{`acl_prefix "" { policy = "read" }`, `there is no resource "acl_prefix"`},
+		{`key { policy = "read" }`, "key requires a name"},
+		{"\n" + `serivce "a" { policy = "deny" }`, `At 2:1: unknown resource "serivce"; did you mean service?`},
+		{`service "a" { polciy = "deny" }`, `unknown field "polciy"; did you mean policy?`},
+		{`acl_prefix "" { policy = "read" }`, `unknown resource "acl_prefix"`},
 	} {
 		_, err := Parse(c.text)
 		if err == nil || !strings.Contains(err.Error(), c.want) || !failure.Is(err, failure.Invalid) {

@@ -84,7 +84,7 @@ func (s indexLookup) keyFromArgs(args []any) ([]byte, error) {
 	}
 	indexer, ok := s.Indexer.(PrefixIndexer)
 	if !ok {
-		return nil, errors.New("it cannot be searched by prefix")
+		return nil, errors.New("prefix lookups are not supported")
 	}
 	return indexer.PrefixFromArgs(args...)
 }

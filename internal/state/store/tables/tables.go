@@ -90,4 +90,4 @@ func (db *DB) Write() *Txn {
 	return &Txn{db: db, trees: *db.trees.Load(), writes: true}
 }
 
-func errNoTable(name string) error { return fmt.Errorf("there is no table %q", name) }
+func errNoTable(name string) error { return fmt.Errorf("unknown table %q", name) }

@@ -12,7 +12,7 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/failure"
 )
 
-var errTxnNotWritable = errors.New("the transaction cannot write, or has ended")
+var errTxnNotWritable = errors.New("the transaction is read-only or has finished")
 
 // Change is a row that a transaction inserted, changed or deleted. Before is nil for a new row, After for a deleted
 // one.
@@ -134,7 +134,7 @@ func (tx *Txn) Delete(table string, row any) error {
 	}
 	before, ok := tx.treeForWriting(t.id).Delete(id)
 	if !ok {
-		return failure.Newf(failure.NotFound, "the table has no row with the id %q", id)
+		return failure.Newf(failure.NotFound, "row %q not found", id)
 	}
 	for _, x := range t.indexes {
 		if x == t.id {

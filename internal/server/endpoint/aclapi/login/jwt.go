@@ -106,7 +106,7 @@ func (m *jwtMethod) authenticate(ctx context.Context, bearerToken string) (*Iden
 		}
 	}
 	if err != nil {
-		return nil, fmt.Errorf("read the keys that sign tokens: %w", err)
+		return nil, fmt.Errorf("load JWT signing keys: %w", err)
 	}
 	validator, err := jwt.NewValidator(keys)
 	if err != nil {
@@ -126,7 +126,7 @@ func (m *jwtMethod) authenticate(ctx context.Context, bearerToken string) (*Iden
 	for claim, name := range m.ClaimMappings {
 		if v, ok := lookupClaim(claims, claim); ok {
 			if id.Value[name], ok = claimToString(v); !ok {
-				return nil, fmt.Errorf("the claim %q is neither text nor a number", claim)
+				return nil, fmt.Errorf("claim %q must be a string or a number", claim)
 			}
 		}
 	}
@@ -142,7 +142,7 @@ func (m *jwtMethod) authenticate(ctx context.Context, bearerToken string) (*Iden
 		for _, e := range list {
 			t, ok := claimToString(e)
 			if !ok {
-				return nil, fmt.Errorf("the claim %q contains values that are neither text nor numbers", claim)
+				return nil, fmt.Errorf("claim %q must contain only strings or numbers", claim)
 			}
 			id.List[name] = append(id.List[name], t)
 		}

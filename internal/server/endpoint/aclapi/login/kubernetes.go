@@ -42,7 +42,7 @@ func parseKubernetesMethod(config []byte) (authenticator, error) {
 	case m.Host == "":
 		return nil, errors.New("Config.Host is required")
 	case err != nil || u.Host == "" || u.Scheme != "https" && u.Scheme != "http":
-		return nil, fmt.Errorf("Config.Host %q is no URL; write it like https://10.0.0.1:6443", m.Host)
+		return nil, fmt.Errorf("Config.Host %q is not a valid URL, such as https://10.0.0.1:6443", m.Host)
 	case m.CACert == "" && u.Scheme == "https":
 		return nil, errors.New("Config.CACert is required")
 	case m.ServiceAccountJWT == "":
@@ -52,7 +52,7 @@ func parseKubernetesMethod(config []byte) (authenticator, error) {
 	if m.CACert != "" {
 		roots := x509.NewCertPool()
 		if !roots.AppendCertsFromPEM([]byte(m.CACert)) {
-			return nil, errors.New("Config.CACert contains no certificate in PEM format")
+			return nil, errors.New("Config.CACert does not contain a PEM-encoded certificate")
 		}
 		transport.TLSClientConfig = &tls.Config{RootCAs: roots, MinVersion: tls.VersionTLS12}
 	}
@@ -84,7 +84,7 @@ func (m *kubernetesMethod) authenticate(ctx context.Context, bearerToken string)
 		}
 	}
 	if err := m.doRequest(ctx, http.MethodPost, "/apis/authentication.k8s.io/v1/tokenreviews", body, &review); err != nil {
-		return nil, fmt.Errorf("ask Kubernetes about the token: %w", err)
+		return nil, fmt.Errorf("Kubernetes token review failed: %w", err)
 	}
 	if !review.Status.Authenticated {
 		return nil, fmt.Errorf("lookup failed: service account jwt not valid: %s", review.Status.Error)

@@ -134,7 +134,7 @@ func ValidateRule(m *acl.AuthMethod, r *acl.BindingRule) error {
 	for _, text := range texts {
 		for _, found := range variableRegexp().FindAllStringSubmatch(text, -1) {
 			if !slices.Contains(known, found[1]) {
-				return fmt.Errorf("invalid BindName: unknown variable accessed: %s; there are %s", found[1], cmp.Or(strings.Join(known, ", "), "none, because ClaimMappings is empty"))
+				return fmt.Errorf("invalid BindName: unknown variable accessed: %s; available variables: %s", found[1], cmp.Or(strings.Join(known, ", "), "none, because ClaimMappings is empty"))
 			}
 		}
 	}

@@ -209,7 +209,7 @@ func TestSettings(t *testing.T) {
 		{"bogus", `{}`, `Type should be one of: [jwt kubernetes]`},
 		{"kubernetes", `{}`, `Config.Host is required`},
 		{"kubernetes", `{"Host":"https://k"}`, `Config.CACert is required`},
-		{"kubernetes", `{"Host":"k:6443"}`, `is no URL`},
+		{"kubernetes", `{"Host":"k:6443"}`, `is not a valid URL`},
 	} {
 		if _, err := login.ParseConfig(c.typ, []byte(c.config)); err == nil || !strings.Contains(err.Error(), c.want) {
 			t.Errorf("%s %s: %v, want %s", c.typ, c.config, err, c.want)
@@ -251,7 +251,7 @@ func TestBindingRules(t *testing.T) {
 		rule acl.BindingRule
 		want string
 	}{
-		{acl.BindingRule{BindType: "service", BindName: "${value.bogus}"}, "unknown variable accessed: value.bogus; there are value.name, value.number, value.team"},
+		{acl.BindingRule{BindType: "service", BindName: "${value.bogus}"}, "unknown variable accessed: value.bogus; available variables: value.name, value.number, value.team"},
 		{acl.BindingRule{BindType: "service"}, "no BindName"},
 		{acl.BindingRule{BindType: "servce", BindName: "x"}, "unknown BindType"},
 		{acl.BindingRule{BindType: "service", BindName: "x", Selector: "value.team=="}, "invalid Selector"},
