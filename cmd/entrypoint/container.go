@@ -96,7 +96,7 @@ func (c container) addressFlags(setting string) ([]string, error) {
 	}
 	address, err := c.FirstIPv4(name)
 	if err != nil {
-		return nil, fmt.Errorf("%s: no address of the network interface %q: %w", envName, name, err)
+		return nil, fmt.Errorf("%s: cannot get the address of network interface %q: %w", envName, name, err)
 	}
 	return []string{"-" + strings.ToLower(setting) + "=" + address.String()}, nil
 }
@@ -118,8 +118,8 @@ func (c container) writeLocalConfig() (flags []string, err error) {
 	if os.WriteFile(file, []byte(text), 0o600) == nil {
 		return []string{"-config-file=" + file}, nil
 	}
-	return nil, fmt.Errorf("%s is written to a file: %w; make this directory or that of the data writable for user %d, "+
-		"or mount a file with the settings there instead", envName, err, os.Geteuid())
+	return nil, fmt.Errorf("cannot write %s to a file: %w; make the config directory or the data directory writable by user "+
+		"%d, or mount a configuration file instead", envName, err, os.Geteuid())
 }
 
 // targetUserIDs returns the user and group that root switches to.
@@ -131,7 +131,7 @@ func (c container) targetUserIDs() (uid, gid int, err error) {
 			continue
 		}
 		if *id, err = strconv.Atoi(text); err != nil || *id < 0 {
-			return 0, 0, fmt.Errorf("%s is %q: it must be a number, 0 or more", envName, text)
+			return 0, 0, fmt.Errorf("invalid %s %q: must be a non-negative integer", envName, text)
 		}
 	}
 	return uid, gid, nil

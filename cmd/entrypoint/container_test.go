@@ -58,7 +58,7 @@ func TestCommand(t *testing.T) {
 func TestUnknownInterfaceIsNamed(t *testing.T) {
 	t.Parallel()
 	_, err := fakeContainer(map[string]string{"CONSUL_BIND_INTERFACE": "ens5"}).buildArgv([]string{"agent"})
-	if want := `CONSUL_BIND_INTERFACE: no address of the network interface "ens5": no such network interface`; err == nil || err.Error() != want {
+	if want := `CONSUL_BIND_INTERFACE: cannot get the address of network interface "ens5": no such network interface`; err == nil || err.Error() != want {
 		t.Errorf("got %v, want %s", err, want)
 	}
 }
@@ -84,7 +84,7 @@ func TestLocalConfig(t *testing.T) {
 		}
 	}
 	_, err := fakeContainer(map[string]string{"CTL_LOCAL_CONFIG": "{}", "CTL_CONFIG_DIR": none, "CTL_DATA_DIR": none}).writeLocalConfig()
-	if err == nil || !strings.HasPrefix(err.Error(), "CTL_LOCAL_CONFIG is written to a file: open "+none) || !strings.Contains(err.Error(), "writable for user") {
+	if err == nil || !strings.HasPrefix(err.Error(), "cannot write CTL_LOCAL_CONFIG to a file: open "+none) || !strings.Contains(err.Error(), "writable by user") {
 		t.Errorf("without both directories: %v, want the variable and what to do", err)
 	}
 }
@@ -94,7 +94,7 @@ func TestUser(t *testing.T) {
 	if uid, gid, err := fakeContainer(map[string]string{"CONSUL_GID": "7"}).targetUserIDs(); uid != 100 || gid != 7 || err != nil {
 		t.Errorf("user() = %d, %d, %v, want 100, 7", uid, gid, err)
 	}
-	if _, _, err := fakeContainer(map[string]string{"CONSUL_UID": "consul"}).targetUserIDs(); err == nil || err.Error() != `CONSUL_UID is "consul": it must be a number, 0 or more` {
+	if _, _, err := fakeContainer(map[string]string{"CONSUL_UID": "consul"}).targetUserIDs(); err == nil || err.Error() != `invalid CONSUL_UID "consul": must be a non-negative integer` {
 		t.Errorf("a name as a number: %v", err)
 	}
 }

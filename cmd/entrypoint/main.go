@@ -49,7 +49,7 @@ func run(c container, args []string) error {
 	}
 	binary, err := exec.LookPath(argv[0])
 	if err != nil {
-		return fmt.Errorf("%q is neither a command of ctl nor a program in this image: %w", argv[0], exec.ErrNotFound)
+		return fmt.Errorf("%q is not a ctl command or an executable in this image: %w", argv[0], exec.ErrNotFound)
 	}
 	if argv[0] == ctl || argv[0] == consul {
 		if err := c.dropPrivileges(os.Stderr); err != nil {
@@ -89,5 +89,5 @@ func firstIPv4(name string) (netip.Addr, error) {
 			return netip.AddrFrom4([4]byte(n.IP.To4())), nil
 		}
 	}
-	return netip.Addr{}, errors.New("it has no IPv4 address")
+	return netip.Addr{}, errors.New("the interface has no IPv4 address")
 }

@@ -33,13 +33,14 @@ func (c container) dropPrivileges(warnings io.Writer) error {
 		return err
 	}
 	if err := c.chownAgentDirs(uid, gid); err != nil {
-		return fmt.Errorf("change the owner of the agent's directories: %w; with CTL_DISABLE_PERM_MGMT=1 the agent continues as root", err)
+		return fmt.Errorf("cannot change the owner of the agent directories: %w; set CTL_DISABLE_PERM_MGMT=1 to skip this "+
+			"step and run the agent as root", err)
 	}
 	if err := unix.Prctl(unix.PR_SET_KEEPCAPS, 1, 0, 0, 0); err != nil {
 		return fmt.Errorf("keep capabilities: %w", err)
 	}
 	if err := errors.Join(syscall.Setgroups([]int{gid}), syscall.Setgid(gid), syscall.Setuid(uid)); err != nil {
-		return fmt.Errorf("continue as user %d: %w", uid, err)
+		return fmt.Errorf("switch to user %d: %w", uid, err)
 	}
 	return c.allowPrivilegedPorts(warnings)
 }
@@ -47,8 +48,8 @@ func (c container) dropPrivileges(warnings io.Writer) error {
 // warnIfDataDirUnwritable only warns, because the agent may use another data directory.
 func (c container) warnIfDataDirUnwritable(warnings io.Writer) {
 	if data := c.dirSetting("DATA_DIR", dataDir); unix.Access(data, unix.W_OK) != nil {
-		fmt.Fprintf(warnings, "entrypoint: user %d cannot write to %s: change the owner of the mounted directory to %[1]d, "+
-			"or run the container as user root, which changes it and continues as another user\n", os.Geteuid(), data)
+		fmt.Fprintf(warnings, "entrypoint: user %d cannot write to %s; make user %[1]d the owner of the mounted directory, or "+
+			"start the container as root so that it fixes the ownership and then drops privileges\n", os.Geteuid(), data)
 	}
 }
 
@@ -87,7 +88,8 @@ func (c container) allowPrivilegedPorts(warnings io.Writer) error {
 	case allow && held[0].Permitted&bind != 0:
 		kept[0] = unix.CapUserData{Effective: bind, Permitted: bind, Inheritable: bind}
 	case allow:
-		fmt.Fprintln(warnings, "entrypoint: ALLOW_PRIVILEGED_PORTS has no effect: the container lacks the capability NET_BIND_SERVICE")
+		fmt.Fprintln(warnings, "entrypoint: ALLOW_PRIVILEGED_PORTS has no effect because the container does not have the "+
+			"NET_BIND_SERVICE capability")
 		allow = false
 	}
 	if err := unix.Capset(&header, &kept[0]); err != nil {
@@ -97,7 +99,7 @@ func (c container) allowPrivilegedPorts(warnings io.Writer) error {
 		return nil
 	}
 	if err := unix.Prctl(unix.PR_CAP_AMBIENT, unix.PR_CAP_AMBIENT_RAISE, unix.CAP_NET_BIND_SERVICE, 0, 0); err != nil {
-		return fmt.Errorf("pass on the capability to listen on ports below 1024: %w", err)
+		return fmt.Errorf("raise ambient capability NET_BIND_SERVICE for ports below 1024: %w", err)
 	}
 	return nil
 }

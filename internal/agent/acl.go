@@ -70,7 +70,7 @@ func (a *Agent) initACLs(rt *config.Runtime) error {
 	// Client agents need the phase before this server has read its state.
 	if p := resolver.Phase(); rt.Server && !rt.ACL.Enabled && p != acl.Off {
 		if err := a.lan.SetACLPhase(p.String()); err != nil {
-			a.log.Warn("could not publish the phase of access control", logging.KeyError, err)
+			a.log.Warn("failed to publish the ACL phase", logging.KeyError, err)
 		}
 	}
 	return nil
@@ -90,7 +90,7 @@ func configuredTokens(rt *config.Runtime) auth.Tokens {
 
 // phasePublisherComponent returns the server component that watches the ACL phase in the state and publishes it.
 func (a *aclManager) phasePublisherComponent(s *server.Server, lan *gossip.Pool, log *slog.Logger) lifecycle.Component {
-	return lifecycle.Component{Name: "access control", Run: func(ctx context.Context, ready func()) error {
+	return lifecycle.Component{Name: "ACL phase publisher", Run: func(ctx context.Context, ready func()) error {
 		ready()
 		// There may be no leader yet, and stale state could turn off enforcement.
 		for s.Reader().AwaitComplete(ctx) != nil {
@@ -109,7 +109,7 @@ func (a *aclManager) phasePublisherComponent(s *server.Server, lan *gossip.Pool,
 			a.adoptClusterPhase(current, log)
 			if published != current {
 				if err := lan.SetACLPhase(strings.TrimPrefix(current.String(), acl.Off.String())); err != nil {
-					log.Warn("the phase of access control has not reached another agent yet", logging.KeyError, err)
+					log.Warn("ACL phase has not propagated to other agents yet", logging.KeyError, err)
 				}
 				published = current
 			}
@@ -122,7 +122,7 @@ func (a *aclManager) phasePublisherComponent(s *server.Server, lan *gossip.Pool,
 // phaseWatcherComponent returns the client agent component that watches the ACL phase that the servers report over RPC.
 // If they differ, the strictest applies, so that a lagging server cannot turn off enforcement on this agent.
 func (a *aclManager) phaseWatcherComponent(servers *roster.Roster, log *slog.Logger) lifecycle.Component {
-	return lifecycle.Component{Name: "access control", Run: func(ctx context.Context, ready func()) error {
+	return lifecycle.Component{Name: "ACL phase watcher", Run: func(ctx context.Context, ready func()) error {
 		ready()
 		for {
 			_, changed := servers.Changes().Watch()
@@ -151,7 +151,7 @@ func (a *aclManager) phaseWatcherComponent(servers *roster.Roster, log *slog.Log
 // dnsTokenRefreshComponent returns the component that detects changes to the DNS token's permissions. DNS answers come
 // from the cache without an ACL check.
 func (a *aclManager) dnsTokenRefreshComponent(interval time.Duration) lifecycle.Component {
-	return lifecycle.Component{Name: "rights of DNS", Run: func(ctx context.Context, ready func()) error {
+	return lifecycle.Component{Name: "DNS token refresh", Run: func(ctx context.Context, ready func()) error {
 		ready()
 		tick := time.NewTicker(max(interval, time.Second))
 		defer tick.Stop()
@@ -171,9 +171,9 @@ func (a *aclManager) adoptClusterPhase(p acl.Phase, log *slog.Logger) {
 	if a.enabledInConfig || a.Phase() == p {
 		return
 	}
-	log.Info("access control has a new phase", "phase", p.String())
+	log.Info("ACL phase changed", "phase", p.String())
 	if err := a.SetPhase(p); err != nil {
-		log.Warn("could not store the phase of access control; after a restart the agent learns it from its cluster",
+		log.Warn("failed to persist the ACL phase; the agent will fetch it from the cluster after a restart",
 			logging.KeyError, err)
 	}
 }

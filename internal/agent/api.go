@@ -148,7 +148,7 @@ func (l apiAdapter) gossipPool(wan bool) *gossip.Pool {
 
 // errNoWAN is the response to WAN requests on an agent that is not in that pool.
 var errNoWAN = failure.New(failure.Invalid,
-	"this agent is not in the WAN pool: only servers with ports.serf_wan enabled are")
+	"this agent is not in the WAN gossip pool; only servers with ports.serf_wan enabled join it")
 
 // Join implements agentapi.Agent.
 func (l apiAdapter) Join(ctx context.Context, addrs []string, wan bool) (int, error) {

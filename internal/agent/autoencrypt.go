@@ -38,10 +38,10 @@ func (a *Agent) autoEncryptComponents(rt *config.Runtime) []lifecycle.Component 
 				return addresses
 			},
 		}
-		return []lifecycle.Component{{Name: "automatic certificate", Run: client.Run}}
+		return []lifecycle.Component{{Name: "auto-encrypt certificate", Run: client.Run}}
 	case rt.AutoEncrypt.AllowTLS:
 		return []lifecycle.Component{{
-			Name: "authorities of automatic certificates",
+			Name: "auto-encrypt CA roots",
 			Run: func(ctx context.Context, ready func()) error {
 				ready()
 				return autoencrypt.WatchRoots(ctx, a.tls, a.leafCerts)

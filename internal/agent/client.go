@@ -35,8 +35,8 @@ func (a *Agent) newClientRole(rt *config.Runtime) *role {
 		),
 		afterGossip: []lifecycle.Component{
 			{Name: "server roster", Run: a.roster.Run},
-			{Name: "routes to servers", Run: forwarder.Run},
-			{Name: "remote acts", Run: remoteOps.Run},
+			{Name: "request forwarder", Run: forwarder.Run},
+			{Name: "remote operations", Run: remoteOps.Run},
 			a.acls.phaseWatcherComponent(a.roster, a.log),
 		},
 		leaveCluster: a.lan.Leave,
@@ -82,4 +82,4 @@ func clientRPCRateLimit(rt *config.Runtime) (rate.Limit, int) {
 }
 
 var errRPCRateExceeded = failure.New(failure.RateLimited,
-	"this agent's rate of requests to servers (limits.rpc_rate) is exceeded; try again later")
+	"this agent exceeded its RPC rate limit (limits.rpc_rate); try again later")

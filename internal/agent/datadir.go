@@ -69,7 +69,7 @@ func (a *Agent) runLastSeenUpdater(ctx context.Context, ready func()) error {
 			return datadir.RecordLastSeen(dir, time.Now())
 		}
 		if err := datadir.RecordLastSeen(dir, time.Now()); err != nil {
-			a.log.Warn("could not record the time at which this server was last seen", logging.KeyError, err)
+			a.log.Warn("failed to record this server's last-seen time", logging.KeyError, err)
 		}
 	}
 }

@@ -158,7 +158,7 @@ func (g *serverGauges) update() {
 	} {
 		n, err := store.CountRows(tx, table)
 		if err != nil {
-			g.log.Warn("could not count the rows of a table", "table", table, logging.KeyError, err)
+			g.log.Warn("failed to count table rows", "table", table, logging.KeyError, err)
 			continue
 		}
 		gauge.Set(float64(n))

@@ -69,7 +69,7 @@ func (a *Agent) newConfiguredGossipPool(
 	for _, cidr := range allowedCIDRs {
 		p, err := netip.ParsePrefix(cidr)
 		if err != nil {
-			return nil, fmt.Errorf("allowed network %q of the %s pool: %w", cidr, c.Kind, err)
+			return nil, fmt.Errorf("invalid allowed CIDR %q for the %s gossip pool: %w", cidr, c.Kind, err)
 		}
 		c.AllowedCIDRs = append(c.AllowedCIDRs, p)
 	}

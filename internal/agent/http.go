@@ -66,7 +66,7 @@ func (a *Agent) initHTTPMux(rt *config.Runtime) error {
 		TranslateOutside: addressTranslationDatacenter(rt),
 	})
 	if err != nil {
-		return fmt.Errorf("prepare the HTTP API: %w", err)
+		return fmt.Errorf("set up the HTTP API: %w", err)
 	}
 	return nil
 }
@@ -79,7 +79,7 @@ func (a *Agent) initHTTPServer(rt *config.Runtime) error {
 		TLS:              a.tls.HTTPSConfig(),
 		HandshakeTimeout: rt.Limits.HTTPSHandshakeTimeout,
 		OnTLSError: func(peer string, err error) {
-			a.tls.FailureLog().Log("a connection to the HTTP API was refused", peer, err)
+			a.tls.FailureLog().Log("rejected HTTP API connection", peer, err)
 		},
 		Handler:           a.credentials.Handler(a.mux),
 		Logger:            a.componentLogger("agent.http"),

@@ -89,7 +89,7 @@ func (l *requestLimits) admitRequest(write bool) error {
 	}
 	limit.exceeded.Inc()
 	l.logged.Do(func() {
-		l.log.Warn("more requests than limits.request_limits allows", "write", write, "refused", limit.rejectErr != nil)
+		l.log.Warn("request rate exceeds limits.request_limits", "write", write, "rejected", limit.rejectErr != nil)
 	})
 	return limit.rejectErr
 }

@@ -68,7 +68,7 @@ func (a *Agent) openDNSPorts(rt *config.Runtime) error {
 		}
 		packets, err := net.ListenPacket("udp", l.Address)
 		if errors.Is(err, syscall.EADDRINUSE) {
-			return fmt.Errorf("address %s is in use by another process%s over UDP; stop it, or change ports.dns: %w",
+			return fmt.Errorf("UDP address %s is in use by another process%s; stop that process, or change ports.dns: %w",
 				l.Address, netutil.DescribePortOwner("udp", l.Address), err)
 		}
 		if err != nil {
@@ -93,7 +93,7 @@ func (p *ports) close() {
 func openListener(l config.Listener, settingName string) (net.Listener, error) {
 	if l.Network == "unix" {
 		if err := os.MkdirAll(filepath.Dir(l.Address), 0o755); err != nil {
-			return nil, fmt.Errorf("create the directory of the unix socket: %w", err)
+			return nil, fmt.Errorf("create directory for the Unix socket: %w", err)
 		}
 		ln, err := netutil.ListenUnix(l.Address)
 		if err != nil {
@@ -104,10 +104,10 @@ func openListener(l config.Listener, settingName string) (net.Listener, error) {
 	ln, err := net.Listen(l.Network, l.Address)
 	switch {
 	case errors.Is(err, syscall.EADDRINUSE):
-		return nil, fmt.Errorf("address %s is in use by another process%s; stop it, or change %s: %w",
+		return nil, fmt.Errorf("address %s is in use by another process%s; stop that process, or change %s: %w",
 			l.Address, netutil.DescribePortOwner("tcp", l.Address), settingName, err)
 	case errors.Is(err, syscall.EADDRNOTAVAIL):
-		return nil, fmt.Errorf("address %s is not an address of this machine; change bind_addr, client_addr or %s: %w",
+		return nil, fmt.Errorf("address %s is not assigned to this host; change bind_addr, client_addr or %s: %w",
 			l.Address, settingName, err)
 	case err != nil:
 		return nil, fmt.Errorf("listen on %s (%s): %w", l.Address, settingName, err)

@@ -24,7 +24,7 @@ func TestListenOnAUnixSocket(t *testing.T) {
 	}
 	_ = l.Close()
 	l, err = openListener(config.Listener{Network: "unix", Address: "log"}, "ports.http")
-	if err == nil || !strings.Contains(err.Error(), "addresses: the socket log may be in use") {
+	if err == nil || !strings.Contains(err.Error(), "addresses: socket log may be in use") {
 		t.Errorf("listen at the socket of another program = %v, %v, want an error", l, err)
 	}
 	if _, err := os.Lstat("log"); err != nil {

@@ -25,7 +25,7 @@ func (a *Agent) initMetrics(rt *config.Runtime) error {
 	labels := []metrics.Label{{Name: "version", Value: version}, {Name: "pre_release", Value: pre}}
 	a.metrics.Gauge("version", labels...).Set(1)
 	if err := metrics.BridgeGoMetrics(a.metrics); err != nil {
-		return fmt.Errorf("collect the libraries' metrics: %w", err)
+		return fmt.Errorf("collect library metrics: %w", err)
 	}
 	return nil
 }

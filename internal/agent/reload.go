@@ -16,14 +16,14 @@ func (a *Agent) Reload(context.Context) (needRestart []string, err error) {
 	a.reloadMu.Lock()
 	defer a.reloadMu.Unlock()
 	if a.cfg.Load == nil {
-		return nil, errors.New("this agent cannot reload its configuration")
+		return nil, errors.New("this agent does not support reloading its configuration")
 	}
 	next, warnings, err := a.cfg.Load()
 	if err != nil {
 		return nil, err
 	}
 	for _, w := range warnings {
-		a.log.Warn("configuration", "warning", w.String())
+		a.log.Warn("configuration warning", "warning", w.String())
 	}
 	// Parse and validate everything before the first change.
 	defs, err := a.services.parseAndValidateDefinitions(next)
@@ -72,7 +72,7 @@ func (a *Agent) Reload(context.Context) (needRestart []string, err error) {
 	a.leaderConfig.configure(next, entries)
 	a.log.Info("configuration reloaded", "changed", changed)
 	if len(ignored) > 0 {
-		a.log.Warn("changed settings take effect only after a restart", "keys", ignored)
+		a.log.Warn("some changed settings require a restart to take effect", "settings", ignored)
 	}
 	return ignored, nil
 }

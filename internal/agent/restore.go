@@ -20,7 +20,7 @@ func (a *Agent) resyncAfterRestores(ctx context.Context, ready func()) error {
 		_, changed := servers.Changes().Watch()
 		current, index := cmp.Or(servers.ClusterID(), cluster), lastRestoreIndex(servers.RespondingServers())
 		if rebuilt := cluster != "" && current != cluster; rebuilt || index != 0 && index != a.restored.Get() {
-			a.log.Debug("resynchronizing with a restored snapshot or a rebuilt cluster",
+			a.log.Debug("resyncing after a snapshot restore or cluster rebuild",
 				"cluster", current, "index", index)
 			a.acls.ExpireCache()
 			a.restored.Set(index)

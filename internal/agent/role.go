@@ -55,7 +55,7 @@ func (a *Agent) remoteOpsConfig(rt *config.Runtime) remoteops.Config {
 		LocalAPI:    a.apiWithCallerToken(),
 		Logs:        a.cfg.Logs,
 		Authz:       a.acls,
-		Logger:      a.componentLogger("agent.remote_acts"),
+		Logger:      a.componentLogger("agent.remote_operations"),
 		Pool:        a.pool,
 		Credentials: a.credentials,
 	}

@@ -27,7 +27,7 @@ func (a *Agent) Run(ctx context.Context) error {
 	}
 	a.stopMu.Unlock()
 	group := lifecycle.New(a.components()...).Observe(func(e lifecycle.Event) {
-		a.log.Debug("agent part", logging.KeyComponentName, e.Component, "step", e.Step,
+		a.log.Debug("component lifecycle event", logging.KeyComponentName, e.Component, "step", e.Step,
 			logging.KeyDuration, e.Took, logging.KeyError, e.Err)
 	})
 	err := group.Run(ctx)
@@ -66,11 +66,11 @@ func (a *Agent) components() []lifecycle.Component {
 	add(a.role.beforeGossip...)
 	add(gossipComponent("gossip", a.lan))
 	if a.wan != nil {
-		add(gossipComponent("gossip over the WAN", a.wan))
+		add(gossipComponent("WAN gossip", a.wan))
 	}
 	add(a.role.afterGossip...)
-	add(lifecycle.Component{Name: "certificates of services", Run: a.leafCerts.Run})
-	add(lifecycle.Component{Name: "views", Run: a.cache.Run}) // must stop after the components that read the cache
+	add(lifecycle.Component{Name: "leaf certificates", Run: a.leafCerts.Run})
+	add(lifecycle.Component{Name: "cache", Run: a.cache.Run}) // must stop after the components that read the cache
 	if len(rt.HTTP)+len(rt.HTTPS) > 0 {
 		add(lifecycle.Component{Name: "HTTP API", Run: a.http.Run})
 	}
@@ -104,7 +104,7 @@ func (a *Agent) runSystemdNotifier(ctx context.Context, ready func()) error {
 		notify = func(string) {}
 	}
 	notify("READY=1")
-	a.log.Info("the agent is running", logging.KeyNode, a.rt.Load().NodeName, logging.KeyNodeID, a.id)
+	a.log.Info("agent is running", logging.KeyNode, a.rt.Load().NodeName, logging.KeyNodeID, a.id)
 	ready()
 	for {
 		p, changed := a.retryJoins[0].Progress().Watch()
@@ -121,7 +121,7 @@ func (a *Agent) runSystemdNotifier(ctx context.Context, ready func()) error {
 func newPIDFileRunFunc(path string) func(context.Context, func()) error {
 	return func(ctx context.Context, ready func()) error {
 		if err := os.MkdirAll(filepath.Dir(path), 0o755); err != nil {
-			return fmt.Errorf("create the directory of pid_file: %w", err)
+			return fmt.Errorf("create directory for pid_file: %w", err)
 		}
 		if err := os.WriteFile(path, []byte(strconv.Itoa(os.Getpid())), 0o644); err != nil {
 			return fmt.Errorf("write pid_file: %w", err)

@@ -51,7 +51,7 @@ func (a *Agent) initServer(rt *config.Runtime) (err error) {
 		},
 	})
 	if err != nil {
-		return fmt.Errorf("prepare the cluster port: %w", err)
+		return fmt.Errorf("set up the server RPC port: %w", err)
 	}
 	raft := raftSettings(rt)
 	if a.identity.Get().Peers {
@@ -108,7 +108,7 @@ func (a *Agent) newServerRole(rt *config.Runtime) (*role, error) {
 	remoteOps := remoteops.New(opsConfig)
 	issuer, err := a.newCredentialIssuer(rt)
 	if err != nil {
-		return nil, fmt.Errorf("create the key for credentials: %w", err)
+		return nil, fmt.Errorf("create credential encryption key: %w", err)
 	}
 	portComponents, err := a.clusterPortComponents(rt, log, []rpc.Registration{
 		forward.NewRPCHandler(a.ref.serveForwardedRequest),
@@ -135,8 +135,8 @@ func (a *Agent) newServerRole(rt *config.Runtime) (*role, error) {
 			s.ClusterComponents(append(endpoints.leaderTasks(), replicator.LeaderTasks()...)),
 			endpoints.components(),
 			[]lifecycle.Component{
-				{Name: "routes to servers", Run: forwarder.Run},
-				{Name: "remote acts", Run: remoteOps.Run},
+				{Name: "request forwarder", Run: forwarder.Run},
+				{Name: "remote operations", Run: remoteOps.Run},
 				{Name: "change stream", Run: hub.Run},
 				{Name: "history", Run: recorder.Run},
 				a.acls.phasePublisherComponent(s, a.lan, a.log),

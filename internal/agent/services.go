@@ -95,7 +95,7 @@ func (a *Agent) initServices(rt *config.Runtime) error {
 	s.sidecars = sidecar.NewRunner(rt.Connect.RunProxies, s.state.Proxies(), api, a.componentLogger("agent.proxy"))
 	s.events = s.newEventAPI(rt)
 	if err := s.state.Load(); err != nil {
-		return fmt.Errorf("load the services stored in data_dir: %w", err)
+		return fmt.Errorf("load persisted services from data_dir: %w", err)
 	}
 	d, err := s.parseAndValidateDefinitions(rt)
 	if err != nil {
@@ -112,7 +112,7 @@ type failAfterLeaveTransport struct {
 	left *atomic.Bool
 }
 
-var errLeft = errors.New("this agent has left its cluster")
+var errLeft = errors.New("this agent has left the cluster")
 
 // Do implements client.Transport.
 func (u failAfterLeaveTransport) Do(
@@ -201,13 +201,13 @@ func (s *localServices) components() []lifecycle.Component {
 	components := []lifecycle.Component{
 		{Name: "checks", Run: s.runner.Run},
 		{Name: "services", Run: s.state.Run},
-		{Name: "permissions of alias checks", Run: s.state.AuthorizeAliases},
+		{Name: "alias check authorization", Run: s.state.AuthorizeAliases},
 		{Name: "anti-entropy", Run: s.sync.Run},
-		{Name: "new servers", Run: s.syncWhenServerAppears},
-		{Name: "proxies of services", Run: s.sidecars.Run},
+		{Name: "new server sync", Run: s.syncWhenServerAppears},
+		{Name: "sidecar proxies", Run: s.sidecars.Run},
 	}
 	if s.defaults != nil {
-		components = append(components, lifecycle.Component{Name: "settings of proxies", Run: s.defaults.Run})
+		components = append(components, lifecycle.Component{Name: "proxy defaults", Run: s.defaults.Run})
 	}
 	return components
 }
@@ -244,7 +244,7 @@ const eventRemoved = "ctl:removed"
 // gossipCatalogRemoval sends eventRemoved to a node's agent.
 func (a *Agent) gossipCatalogRemoval(node string) {
 	if err := a.lan.FireUserEvent(eventRemoved, []byte(node), false); err != nil {
-		a.log.Debug("could not notify an agent of a removed service; it will detect the removal at its next comparison",
+		a.log.Debug("failed to notify agent of a deregistered service; it will find out at its next catalog sync",
 			logging.KeyNode, node, logging.KeyError, err)
 	}
 }

@@ -46,7 +46,7 @@ func (w *watchRunner) parseWatches(rt *config.Runtime) ([]watchSpec, error) {
 		log := w.log.With("watch", d.At.String())
 		def, err := watch.Parse([]byte(d.JSON), os.Getenv("SHELL"), func(output string) {
 			if output != "" {
-				log.Debug("output of a watch's handler", "output", output)
+				log.Debug("watch handler output", "output", output)
 			}
 		})
 		if err != nil {
@@ -98,11 +98,11 @@ func (w *watchRunner) runWatch(ctx context.Context, d *watch.Definition) {
 	// The only possible error is that of ctx, because neither callback fails.
 	_ = d.Plan.Run(ctx, w.api, func(ctx context.Context, c watch.Change) error {
 		if err := d.Handler.Handle(ctx, c); err != nil && ctx.Err() == nil {
-			log.Warn("the handler of a watch failed", logging.KeyError, err)
+			log.Warn("watch handler failed", logging.KeyError, err)
 		}
 		return nil
 	}, func(err error, delay time.Duration) error {
-		log.Warn("the query of a watch failed", logging.KeyError, err, "pause", delay)
+		log.Warn("watch query failed", logging.KeyError, err, "retry_in", delay)
 		return nil
 	})
 }

@@ -88,7 +88,7 @@ func (a *Agent) xdsComponents(rt *config.Runtime) []lifecycle.Component {
 		TLS:            a.tls.GRPCConfig(),
 		Logger:         log,
 	})
-	return []lifecycle.Component{{Name: "configuration of proxies", Run: server.Run}}
+	return []lifecycle.Component{{Name: "xDS server", Run: server.Run}}
 }
 
 // requireAnyServiceWrite fails unless a token has service:write on some service, which every proxy needs.

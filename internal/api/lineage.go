@@ -23,13 +23,14 @@ type ForeignError struct {
 func (e *ForeignError) Error() string {
 	found, accept := "cluster "+e.Found, "run this command again"
 	if e.Found == "" {
-		found = "a cluster of an older version"
+		found = "a cluster running an older version"
 	}
 	if e.Command != "" {
 		accept = "run `" + e.Command + "`"
 	}
-	return fmt.Sprintf("datacenter %[1]s is now %[2]s, but its data was replicated from cluster %[3]s; the replicas are kept. "+
-		"Restore a snapshot of that cluster in %[1]s, or %[4]s to replace them with the new cluster's data",
+	return fmt.Sprintf("datacenter %[1]s is now %[2]s, but its data was replicated from cluster %[3]s; the replicated data "+
+		"has been kept. Restore a snapshot of the original cluster in %[1]s, or %[4]s to replace the replicated "+
+		"data with the new cluster's data",
 		e.Datacenter, found, e.Pinned, accept)
 }
 

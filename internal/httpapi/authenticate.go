@@ -33,7 +33,7 @@ func (m *Mux) selectToken(x *exchange) {
 		token = m.cfg.DefaultToken()
 	}
 	if inQuery {
-		m.log.Debug("a client sent its token in the query string; use the header X-Consul-Token instead",
+		m.log.Debug("client sent its token in the query string; use the X-Consul-Token header instead",
 			"path", redactACLPath(x.req.Path), "from", x.req.RemoteAddr)
 	}
 	x.req.Options.Token = token

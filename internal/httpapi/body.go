@@ -80,7 +80,8 @@ func (m *Mux) readBody(x *exchange) *encodedResponse {
 		a.close, a.bodyUnread = true, true
 		return a
 	case errors.Is(err, os.ErrDeadlineExceeded):
-		a := textResponse(http.StatusRequestTimeout, fmt.Sprintf("No data for %[2]s after %[1]d bytes of the request body; nothing was done", len(body), m.cfg.BodyIdleTimeout))
+		a := textResponse(http.StatusRequestTimeout, fmt.Sprintf("Timed out reading the request body: no data for %[2]s after "+
+			"%[1]d bytes; the request was not processed", len(body), m.cfg.BodyIdleTimeout))
 		a.close = true
 		return a
 	default:
@@ -92,15 +93,15 @@ func (m *Mux) readBody(x *exchange) *encodedResponse {
 
 func incompleteBodyMessage(received int, contentLength int64) string {
 	if contentLength < 0 {
-		return fmt.Sprintf("Request body is incomplete, received %d bytes; nothing was done", received)
+		return fmt.Sprintf("Request body is incomplete, received %d bytes; the request was not processed", received)
 	}
-	return fmt.Sprintf("Request body is incomplete, received %d of %d bytes; nothing was done", received, contentLength)
+	return fmt.Sprintf("Request body is incomplete, received %d of %d bytes; the request was not processed", received, contentLength)
 }
 
 func bodyTooLargeResponse(messagePrefix string, route *boundRoute) *encodedResponse {
 	s := fmt.Sprintf("%s, max size: %d bytes.", messagePrefix, route.maxRequestBodyBytes())
 	if route.MaxBodyKey != "" {
-		s += " See " + route.MaxBodyKey + " in the agent's configuration."
+		s += " See " + route.MaxBodyKey + " in the agent configuration."
 	}
 	a := textResponse(http.StatusRequestEntityTooLarge, s)
 	a.close, a.bodyUnread = true, true
@@ -221,7 +222,8 @@ func (m *Mux) reserveRequestBodyBytes(ctx context.Context, x *exchange, n int64)
 	case q.deniedErr != nil:
 		return q.deniedErr
 	default:
-		return failure.Newf(failure.RateLimited, "too many large requests from your address at once (limit %d MiB); nothing was done", limit>>20)
+		return failure.Newf(failure.RateLimited, "too many concurrent large requests from your address (limit %d MiB); the "+
+			"request was not processed", limit>>20)
 	}
 }
 
@@ -234,11 +236,11 @@ func (x *exchange) setDatacenterFromBody() error {
 	inQuery, inBody := &x.req.Options.Datacenter, x.route.DatacenterOf(x.req)
 	if len(inBody) > maxDatacenterBytes {
 		return failure.Newf(failure.BadRequest,
-			"the datacenter in the body has %d bytes, the limit is %d", len(inBody), maxDatacenterBytes)
+			"the datacenter name in the request body is too long: %d bytes, the limit is %d", len(inBody), maxDatacenterBytes)
 	}
 	if *inQuery != "" && inBody != "" && !strings.EqualFold(*inQuery, inBody) {
 		return failure.Newf(failure.BadRequest,
-			"the query names the datacenter %q, the body %q: remove one of them", *inQuery, inBody)
+			"conflicting datacenters: %q in the query string and %q in the request body; specify only one", *inQuery, inBody)
 	}
 	*inQuery = cmp.Or(inBody, *inQuery)
 	return nil

@@ -58,15 +58,17 @@ func newBrowserPolicy(allowed []string, headers map[string]string) (*browserPoli
 func (b *browserPolicy) rejectUntrustedPage(r *http.Request) *encodedResponse {
 	switch {
 	case b.mayBeDNSRebinding(r):
-		return textResponse(http.StatusMisdirectedRequest, fmt.Sprintf("The host name %q is not a name of this agent. It could belong to a malicious web page (DNS rebinding). "+
-			"If it is a name of this agent, add it to the configuration: %s\n", canonicalHost(r.Host), allowedHostsSnippet(canonicalHost(r.Host))))
+		return textResponse(http.StatusMisdirectedRequest, fmt.Sprintf("Host %q is not an allowed hostname for this agent. The "+
+			"request was blocked to prevent DNS rebinding attacks. If the hostname belongs to this agent, add it to "+
+			"the agent configuration: %s\n", canonicalHost(r.Host), allowedHostsSnippet(canonicalHost(r.Host))))
 	case b.isForbiddenCrossOrigin(r):
 		origin := firstHeaderValue(r.Header, "Origin")
 		if u, err := url.Parse(origin); err != nil || u.Host == "" {
-			return textResponse(http.StatusForbidden, "A web page of another origin, which it does not name, sent this request. Nothing was done.\n")
+			return textResponse(http.StatusForbidden, "Blocked a cross-origin request from a web page with an unknown origin. "+
+				"The request was not processed.\n")
 		}
-		return textResponse(http.StatusForbidden, fmt.Sprintf("This request was sent by a web page of another origin, %s. Nothing was done. "+
-			"If that page may use this agent, add it to the configuration: %s\n", origin, allowedHostsSnippet(origin)))
+		return textResponse(http.StatusForbidden, fmt.Sprintf("Blocked a cross-origin request from %s. The request was not "+
+			"processed. To allow this origin, add it to the agent configuration: %s\n", origin, allowedHostsSnippet(origin)))
 	}
 	return nil
 }

@@ -184,7 +184,8 @@ func (u *responseBudget) waitForCapacity(ctx context.Context) error {
 	case <-freed:
 	case <-recheck.C:
 	case <-ctx.Done():
-		return failure.Newf(failure.Unavailable, "clients have not read %d bytes of other answers (limits.http_max_unread_bytes): %w", u.limit, context.Cause(ctx))
+		return failure.Newf(failure.Unavailable, "unread responses to other requests have reached the limit of %d bytes "+
+			"(limits.http_max_unread_bytes): %w", u.limit, context.Cause(ctx))
 	}
 	return nil
 }

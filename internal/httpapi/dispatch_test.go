@@ -447,7 +447,7 @@ func TestEncodingErrorIsReturned(t *testing.T) {
 		{Method: "GET", Pattern: "/v1/y", Handle: func(context.Context, *Request) (*Response, error) { return &Response{Raw: []byte("{")}, nil }},
 	}})
 	for _, url := range []string{"/v1/x", "/v1/y?pretty"} {
-		if w := doRequest(m, "GET", url, ""); w.Code != 500 || !strings.Contains(w.Body.String(), "encode answer") {
+		if w := doRequest(m, "GET", url, ""); w.Code != 500 || !strings.Contains(w.Body.String(), "encode response") {
 			t.Errorf("%s: %d %s", url, w.Code, w.Body)
 		}
 	}

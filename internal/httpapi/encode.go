@@ -34,7 +34,7 @@ func (m *Mux) buildResponse(ctx context.Context, r *Request, route *boundRoute, 
 		a, err = m.encodeResponseBody(ctx, r, resp)
 		switch {
 		case err != nil:
-			a = errorResponse(fmt.Errorf("encode answer: %w", err))
+			a = errorResponse(fmt.Errorf("encode response: %w", err))
 		case r.maxResponseBytes > 0 && int64(len(a.body)) > r.maxResponseBytes:
 			a.oversizeBytes = int64(len(a.body))
 			a.release()

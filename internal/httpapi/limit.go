@@ -54,7 +54,7 @@ func (m *Mux) readBodyAndApplyLimits(ctx context.Context, x *exchange) (context.
 	if n := m.blocking.Add(1); x.resumed == nil && m.exceedsBlockingLimit(ctx, x.req, n) {
 		m.decrementBlockingCount()
 		return nil, errorResponse(failure.Newf(failure.RateLimited,
-			"too many blocking queries at this agent (limit %d)", m.cfg.MaxBlocking))
+			"too many blocking queries on this agent (limit %d)", m.cfg.MaxBlocking))
 	}
 	ctx, x.cancelBlocking = withCancelOnShutdown(ctx)
 	return ctx, nil

@@ -17,7 +17,7 @@ func (m *Mux) matchRoute(x *exchange) *encodedResponse {
 		method, rawQuery = x.r.Method, x.r.URL.RawQuery
 		x.path = requestPath{decoded: x.r.URL.Path, raw: x.r.URL.RawPath}
 		if !m.cfg.AllowUnprintable && !isPrintable(x.path.decoded) {
-			return textResponse(http.StatusBadRequest, "Invalid URL path: it has unprintable characters")
+			return textResponse(http.StatusBadRequest, "Invalid URL path: contains unprintable characters")
 		}
 	} else {
 		method, rawQuery = x.wire.Method, x.wire.RawQuery
@@ -73,11 +73,12 @@ func (m *Mux) unknownPathResponse(path string) *encodedResponse {
 	case path == "/" && m.cfg.Home != "":
 		return redirectResponse(http.StatusMovedPermanently, m.cfg.Home)
 	case path == "/":
-		return textResponse(http.StatusOK, "ctl agent: the web UI is disabled; the API is below /v1/\n")
+		return textResponse(http.StatusOK, "ctl agent: the web UI is disabled; the HTTP API is available under /v1/\n")
 	case path == "/ui" || strings.HasPrefix(path, "/ui/"):
-		return textResponse(http.StatusNotFound, "The web UI is disabled. To enable it, add this to the configuration: {\"ui_config\": {\"enabled\": true}}\n")
+		return textResponse(http.StatusNotFound, "The web UI is disabled. To enable it, add this to the agent configuration: "+
+			"{\"ui_config\": {\"enabled\": true}}\n")
 	default:
-		return textResponse(http.StatusNotFound, "Invalid URL path: paths of the HTTP API start with /v1/\n")
+		return textResponse(http.StatusNotFound, "Invalid URL path: HTTP API paths start with /v1/\n")
 	}
 }
 

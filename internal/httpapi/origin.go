@@ -48,15 +48,15 @@ func checkWireOrigin(w *WireRequest, route *boundRoute) error {
 		return nil
 	case route.Where == Local && route.WhereOf == nil:
 		// Over RPC they would bypass client_addr, http_config and the audit log.
-		reason = "it is served only by the HTTP API of the agent, and is never forwarded"
+		reason = "this endpoint is only available on the agent's HTTP API and cannot be forwarded"
 	case w.From == FromSecondary && route.OwnedByPrimary == nil:
-		reason = "it does not change state that belongs to the primary datacenter"
+		reason = "a secondary datacenter can only forward changes to state that the primary datacenter owns"
 	case w.From == FromClient && route.Internal && !route.ClientAgents:
-		reason = "only servers may send this request"
+		reason = "only servers are allowed to send this request"
 	case strings.Count(w.Header, "\n") > maxForwardedHeaders:
-		return failure.Newf(failure.BadRequest, "a forwarded request has more than %d headers", maxForwardedHeaders)
+		return failure.Newf(failure.BadRequest, "forwarded request has more than %d headers", maxForwardedHeaders)
 	case route.Public && int64(len(w.Body)) > route.maxRequestBodyBytes():
-		return failure.Newf(failure.TooLarge, "the body has %d bytes, the limit is %d", len(w.Body), route.maxRequestBodyBytes())
+		return failure.Newf(failure.TooLarge, "request body is too large: %d bytes, the limit is %d", len(w.Body), route.maxRequestBodyBytes())
 	default:
 		return nil
 	}

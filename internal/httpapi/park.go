@@ -95,7 +95,7 @@ func (q parkedRequest) resumeAndRespond(prev *checkpoint, change *parking.Change
 	m := q.mux
 	defer func() {
 		if p := recover(); p != nil { // as net/http does
-			m.log.Error("response panicked", "panic", fmt.Sprint(p), "stack", string(debug.Stack()))
+			m.log.Error("panic while sending response", "panic", fmt.Sprint(p), "stack", string(debug.Stack()))
 			_ = q.conn.Close() // the client has not received a whole response
 		}
 	}()

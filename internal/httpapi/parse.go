@@ -83,7 +83,7 @@ func parseQuery(raw string) (url.Values, *encodedResponse) {
 		return nil, nil
 	}
 	if n := strings.Count(raw, "&"); n >= maxQueryParams {
-		return nil, textResponse(http.StatusBadRequest, fmt.Sprintf("Invalid query string: it has %d parameters, the limit is %d", n+1, maxQueryParams))
+		return nil, textResponse(http.StatusBadRequest, fmt.Sprintf("Invalid query string: too many parameters (%d, the limit is %d)", n+1, maxQueryParams))
 	}
 	q, err := url.ParseQuery(raw)
 	if err != nil {

@@ -50,7 +50,7 @@ func (m *Mux) closeOnPermissionsChange(token string, initialVersion any, stream 
 type PermissionsVersionFunc = func(ctx context.Context, token string, fresh bool) (any, error)
 
 // ErrPermissionsChanged closes a stream whose token still exists but has different permissions.
-var ErrPermissionsChanged = failure.New(failure.Conflict, "the permissions of the token have changed: open the stream again")
+var ErrPermissionsChanged = failure.New(failure.Conflict, "the token's permissions have changed; reopen the stream")
 
 // RunUntilPermissionsChange calls run with a context that is canceled within a few seconds after permissions stops
 // returning before for token. In that case it returns the error from permissions or ErrPermissionsChanged; otherwise it

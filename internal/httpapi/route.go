@@ -150,7 +150,7 @@ func newRouteTable(routes []Route, metrics Metrics) (*routeTable, error) {
 	t := &routeTable{exact: make(map[string]*endpoint), prefixes: make(map[string][]*endpoint)}
 	for _, r := range routes {
 		if r.Handle == nil || r.Method == "" || r.Method == "HEAD" || r.Method == "OPTIONS" {
-			return nil, fmt.Errorf("route %s %s: no handler or invalid method", r.Method, r.Pattern)
+			return nil, fmt.Errorf("route %s %s: missing handler or invalid method", r.Method, r.Pattern)
 		}
 		e, err := t.getOrCreateEndpoint(r.Pattern)
 		if err != nil {
@@ -190,7 +190,7 @@ func (t *routeTable) getOrCreateEndpoint(pattern string) (*endpoint, error) {
 	for _, known := range t.prefixes[e.prefix] {
 		if known.suffix == e.suffix {
 			if known.pattern != pattern {
-				return nil, fmt.Errorf("same as %s with another wildcard name", known.pattern)
+				return nil, fmt.Errorf("conflicts with %s, which differs only in the wildcard name", known.pattern)
 			}
 			return known, nil
 		}
@@ -208,7 +208,7 @@ func (t *routeTable) getOrCreateEndpoint(pattern string) (*endpoint, error) {
 func parsePattern(pattern string) (*endpoint, error) {
 	e := &endpoint{pattern: pattern, prefix: pattern, allow: "OPTIONS"}
 	if !strings.HasPrefix(pattern, "/") {
-		return nil, errors.New("does not begin with a slash")
+		return nil, errors.New("must start with a slash")
 	}
 	before, wildcard, ok := strings.Cut(pattern, "{")
 	if !ok {

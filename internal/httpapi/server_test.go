@@ -73,7 +73,7 @@ func TestSlowRequestBody(t *testing.T) {
 		body   string
 	}{
 		{"steady", []string{"abc", "def", "ghi"}, false, 200, `{"body":"abcdefghi","key":"a","method":"PUT"}`},
-		{"stops", []string{"abc"}, false, 408, "No data for 30s after 3 bytes of the request body; nothing was done"},
+		{"stops", []string{"abc"}, false, 408, "Timed out reading the request body: no data for 30s after 3 bytes; the request was not processed"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {

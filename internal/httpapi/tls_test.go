@@ -153,12 +153,12 @@ func TestHTTPS(t *testing.T) {
 		client    string // error that the client gets
 		rejected  string
 	}{
-		{"expired", "https://" + s.secure, &expired, "expired certificate", "its certificate expired on 2"},
-		{"not yet valid", "https://" + s.secure, &early, "expired certificate", "not yet valid: it becomes valid on 2"},
-		{"another authority", "https://" + s.secure, &foreign, "unknown certificate authority", "signed by an authority that this agent does not trust: see ca_file"},
-		{"no certificate", "https://" + s.secure, nil, "certificate required", "it presents no certificate"},
+		{"expired", "https://" + s.secure, &expired, "expired certificate", "the remote certificate expired on 2"},
+		{"not yet valid", "https://" + s.secure, &early, "expired certificate", "not valid until 2"},
+		{"another authority", "https://" + s.secure, &foreign, "unknown certificate authority", "signed by a CA that this agent does not trust; check ca_file"},
+		{"no certificate", "https://" + s.secure, nil, "certificate required", "did not present a certificate"},
 		{"HTTP on the port of HTTPS", "http://" + s.secure, nil, "HTTP request to an HTTPS server", "HTTP request to an HTTPS server"},
-		{"HTTPS on the port of HTTP", "https://" + s.plain, &good, "does not look like a TLS handshake", "the client uses TLS on a port for plain HTTP"},
+		{"HTTPS on the port of HTTP", "https://" + s.plain, &good, "does not look like a TLS handshake", "the client attempted TLS on the plain HTTP port"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			got, err := s.get(t, c.url, c.cert, false)

@@ -48,13 +48,13 @@ func (m *Mux) respondToAgent(ctx context.Context, x *exchange, a *encodedRespons
 	if x.route != nil {
 		x.route.observe.Observe(a.status, time.Since(x.start))
 	}
-	msg := "own request finished"
+	msg := "internal request finished"
 	if x.hops > 0 {
 		msg = "forwarded request finished"
 	}
 	m.logRequest(ctx, msg, x.wire.Method, x.wire.Path, x.wire.RemoteAddr, a, x.start)
 	if a.stream != nil {
-		a = textResponse(http.StatusNotImplemented, "streams cannot be forwarded: use the agent directly")
+		a = textResponse(http.StatusNotImplemented, "streaming requests cannot be forwarded; connect to the agent directly")
 	}
 	if a.oversizeBytes > 0 {
 		return &WireResponse{Size: a.oversizeBytes}
@@ -218,7 +218,7 @@ func (m *Mux) writeStream(w http.ResponseWriter, r *http.Request, a *encodedResp
 	flusher.Wait()
 	out.close()
 	if err != nil && r.Context().Err() == nil {
-		m.log.Warn("stream ended", "path", r.URL.Path, "error", err)
+		m.log.Warn("streaming response aborted", "path", r.URL.Path, "error", err)
 		// The status was already sent. Only aborting the connection tells the client that data is missing.
 		panic(http.ErrAbortHandler)
 	}

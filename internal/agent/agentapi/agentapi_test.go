@@ -403,7 +403,7 @@ func TestProfiles(t *testing.T) {
 		{"goroutines as text", "/debug/pprof/goroutine?debug=1", 200, "goroutine profile: total"},
 		{"heap", "/debug/pprof/heap?gc=1", 200, "\x1f\x8b"},
 		{"unknown", "/debug/pprof/nope", 404, `Unknown profile "nope"`},
-		{"heap over time", "/debug/pprof/heap?seconds=1", 400, "?seconds is only for"},
+		{"heap over time", "/debug/pprof/heap?seconds=1", 400, "?seconds is only supported by"},
 		{"cpu", "/debug/pprof/profile?seconds=0.01", 200, "\x1f\x8b"},
 		{"cpu for 0 s", "/debug/pprof/profile?seconds=0", 400, "Invalid value for ?seconds"},
 		{"cpu for too long", "/debug/pprof/profile?seconds=1e9", 400, "Invalid value for ?seconds"},

@@ -40,7 +40,7 @@ func (a *API) handleRunDiagnostics(ctx context.Context, r *httpapi.Request) (*ht
 	}
 	members := r.Query["member"]
 	if len(members) > gossip.MaxProbes {
-		return nil, failure.Newf(failure.BadRequest, "member: %d names exceed the limit of %d per request", len(members), gossip.MaxProbes)
+		return nil, failure.Newf(failure.BadRequest, "too many member parameters: got %d, the limit is %d per request", len(members), gossip.MaxProbes)
 	}
 	unlock, err := a.diagnoseLock.lock(ctx)
 	if err != nil {

@@ -91,7 +91,7 @@ func TestDiagnoseOfTooManyMembers(t *testing.T) {
 	for i := range gossip.MaxProbes + 1 {
 		query = append(query, fmt.Sprintf("member=n%d", i))
 	}
-	if code, body := f.getDiagnostics(t, "?"+strings.Join(query, "&")); code != http.StatusBadRequest || !strings.Contains(body, "17 names exceed the limit of 16") {
+	if code, body := f.getDiagnostics(t, "?"+strings.Join(query, "&")); code != http.StatusBadRequest || !strings.Contains(body, "got 17, the limit is 16") {
 		t.Errorf("status %d: %s", code, body)
 	}
 	if len(f.agent.calls) > 0 {

@@ -43,7 +43,7 @@ func (a *API) profileRoutes() []httpapi.Route {
 func (a *API) requireDebugAccess(h httpapi.Handler) httpapi.Handler {
 	return func(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
 		if a.EnableDebug == nil || !a.EnableDebug() {
-			return nil, failure.New(failure.NotFound, "profiles are disabled: set enable_debug to true and reload")
+			return nil, failure.New(failure.NotFound, "profiling is disabled; set enable_debug to true and reload the agent")
 		}
 		if err := authz.Require(ctx, a.Authz, r.Options.Token, authz.Operator, "", authz.Read); err != nil {
 			return nil, err
@@ -105,7 +105,7 @@ func parseSecondsParam(r *httpapi.Request, fallback time.Duration) (time.Duratio
 	}
 	s, err := strconv.ParseFloat(r.Query.Get("seconds"), 64)
 	if err != nil || !(s > 0 && s <= maxProfileDuration.Seconds()) {
-		return 0, failure.Newf(failure.BadRequest, "Invalid value for ?seconds: must be above 0 and at most %v", maxProfileDuration.Seconds())
+		return 0, failure.Newf(failure.BadRequest, "Invalid value for ?seconds: must be greater than 0 and at most %v", maxProfileDuration.Seconds())
 	}
 	return time.Duration(s * float64(time.Second)), nil
 }
@@ -154,7 +154,7 @@ func handleGetNamedProfile(_ context.Context, r *httpapi.Request) (*httpapi.Resp
 	case p == nil:
 		return nil, failure.Newf(failure.NotFound, "Unknown profile %q", name)
 	case r.Has("seconds"):
-		return nil, failure.New(failure.BadRequest, "?seconds is only for the profiles named profile and trace")
+		return nil, failure.New(failure.BadRequest, "?seconds is only supported by /debug/pprof/profile and /debug/pprof/trace")
 	}
 	debug, _ := strconv.Atoi(r.Query.Get("debug")) // invalid values are 0, as in net/http/pprof
 	if name == "heap" && r.Query.Get("gc") == "1" {

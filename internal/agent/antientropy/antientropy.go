@@ -177,7 +177,7 @@ func (s *Syncer) clusterHasLeader(ctx context.Context) bool {
 	return err == nil && leader != ""
 }
 
-var errFailing = failure.New(failure.Unavailable, "the last sync with the catalog failed; it will be retried")
+var errFailing = failure.New(failure.Unavailable, "the last catalog sync failed and will be retried")
 
 func (s *Syncer) lockSync(ctx context.Context) error {
 	select {
@@ -236,7 +236,7 @@ func (s *Syncer) Run(ctx context.Context, ready func()) error {
 				level = slog.LevelDebug // an operator has to solve it, and it was logged before
 			}
 			reason = err.Error()
-			s.log.Log(ctx, level, "the sync with the catalog failed; will retry", logging.KeyDuration, wait, logging.KeyError, err)
+			s.log.Log(ctx, level, "failed to sync with the catalog, will retry", logging.KeyDuration, wait, logging.KeyError, err)
 			timer.Reset(wait)
 			if !failure.Is(err, failure.PermissionDenied) {
 				changed = nil // a further change would fail for the same reason
@@ -304,7 +304,7 @@ func (s *Syncer) syncLocked(ctx context.Context, mode syncMode) (err error) {
 	}
 	switch {
 	case failure.Is(err, failure.PermissionDenied): // a denied read; a denied write is not an error
-		s.reportErrorIfRepeated("the agent token is denied: " + err.Error())
+		s.reportErrorIfRepeated("the agent token was denied: " + err.Error())
 		items := slices.DeleteFunc(s.state.PendingUncompared(), func(i local.Item) bool { return s.tokenForItem(&i) == "" })
 		err = cmp.Or(s.sendItemsInPhases(ctx, items), err)
 	case failure.Is(err, failure.Conflict):
@@ -321,7 +321,7 @@ func (s *Syncer) syncLocked(ctx context.Context, mode syncMode) (err error) {
 	}
 	s.syncedVersion = max(s.syncedVersion, now)
 	if err := s.state.PersistAcknowledged(); err != nil {
-		s.log.Warn("cannot write registrations to disk", logging.KeyError, err)
+		s.log.Warn("failed to persist registrations to disk", logging.KeyError, err)
 	}
 	return nil
 }

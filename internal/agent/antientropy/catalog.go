@@ -26,10 +26,10 @@ type nodeResponses struct {
 func (s *Syncer) fetchNodeFromCatalog(ctx context.Context, allowStale bool) (a nodeResponses, err error) {
 	name := url.PathEscape(s.state.Node().Name)
 	if a.services, err = s.getFromAPI(ctx, "/v1/catalog/node/"+name, allowStale, nil); err != nil {
-		return a, fmt.Errorf("read the services of this node: %w", err)
+		return a, fmt.Errorf("read this node's services: %w", err)
 	}
 	if a.checks, err = s.getFromAPI(ctx, "/v1/health/node/"+name, allowStale, nil); err != nil {
-		return a, fmt.Errorf("read the checks of this node: %w", err)
+		return a, fmt.Errorf("read this node's checks: %w", err)
 	}
 	return a, nil
 }
@@ -56,7 +56,7 @@ func (s *Syncer) decodeNodeAndFetchRemovals(ctx context.Context, a nodeResponses
 		Services map[string]*local.Service
 	}
 	if err := json.Unmarshal(a.services, &node); err != nil {
-		return nil, fmt.Errorf("read the services of this node: %w", err)
+		return nil, fmt.Errorf("read this node's services: %w", err)
 	}
 	if node != nil {
 		remote.Node = node.Node
@@ -64,7 +64,7 @@ func (s *Syncer) decodeNodeAndFetchRemovals(ctx context.Context, a nodeResponses
 			remote.Services = append(remote.Services, svc)
 		}
 		if err := json.Unmarshal(a.checks, &remote.Checks); err != nil {
-			return nil, fmt.Errorf("read the checks of this node: %w", err)
+			return nil, fmt.Errorf("read this node's checks: %w", err)
 		}
 		if err := s.checkNodeIDConflict(ctx, remote.Node); err != nil {
 			return nil, err
@@ -90,8 +90,8 @@ func (s *Syncer) checkNodeIDConflict(ctx context.Context, remote *local.RemoteNo
 	if err == nil && member.Alive && !strings.EqualFold(member.ID, node.ID) {
 		s.cfg.NameTaken(member.Address)
 	}
-	return failure.Newf(failure.Conflict, "the node %s in the catalog is the agent at %s with the node id %s, this agent is at %s with the node id %s: "+
-		"if both run, set another node_name at one of them and restart it", node.Name, remote.Address, remote.ID, node.Address, node.ID)
+	return failure.Newf(failure.Conflict, "node name %s is already registered to the agent at %s (node ID %s), but this agent "+
+		"is at %s (node ID %s); if both agents are running, change node_name on one of them and restart it", node.Name, remote.Address, remote.ID, node.Address, node.ID)
 }
 
 // fetchRemovals returns this node's services and checks that others removed and that were not registered again. Servers
@@ -103,7 +103,7 @@ func (s *Syncer) fetchRemovals(ctx context.Context) (local.Removed, error) {
 	case failure.Is(err, failure.NotFound):
 		return local.Removed{}, nil
 	case err != nil:
-		return local.Removed{}, fmt.Errorf("read the removals of this node: %w", err)
+		return local.Removed{}, fmt.Errorf("read this node's deregistrations: %w", err)
 	}
 	r := local.Removed{Services: map[string]bool{}, Checks: map[string]bool{}}
 	for _, row := range rows {
@@ -315,7 +315,7 @@ func (s *Syncer) sendBatch(ctx context.Context, b *batch) error {
 		Text   string
 	}
 	if err := json.Unmarshal(resp, &results); err != nil || len(results) != len(b.messages) {
-		return failure.Newf(failure.Unavailable, "%s: the response does not have %d results: %.200s", description, len(b.messages), resp)
+		return failure.Newf(failure.Unavailable, "%s: expected %d results in the response, got: %.200s", description, len(b.messages), resp)
 	}
 	for i, r := range results {
 		var err error
@@ -358,18 +358,18 @@ func (s *Syncer) handleChangeResult(ctx context.Context, token string, m *encode
 	denied := failure.Is(err, failure.PermissionDenied)
 	switch {
 	case err == nil:
-		s.log.Debug("sent a change to the catalog", "what", m.description)
+		s.log.Debug("synced change to the catalog", "change", m.description)
 	case denied && m.remove && token != "":
 		return s.sendChange(ctx, "", m)
 	case denied:
-		s.log.Warn("the catalog refused a change: blocked by ACLs", "what", m.description, logging.KeyError, err)
+		s.log.Warn("catalog update blocked by ACLs", "change", m.description, logging.KeyError, err)
 		if token != "" {
 			if err := s.sendFailingChecksAsAgent(ctx, m.item.Checks); err != nil {
 				return err
 			}
 		}
 	case failure.Is(err, failure.Invalid), failure.Is(err, failure.NotFound):
-		s.log.Warn("the catalog refused a change", "what", m.description, logging.KeyError, err)
+		s.log.Warn("catalog update rejected", "change", m.description, logging.KeyError, err)
 	default:
 		return fmt.Errorf("%s: %w", m.description, err)
 	}

@@ -15,8 +15,8 @@ const degradePath = "/v1/ctl/catalog/degrade"
 
 // blockedNote is appended to the output of a check that sendFailingChecksAsAgent sends. It explains why a check stays
 // critical in the catalog after it has recovered.
-const blockedNote = "\nThe token of this registration is denied, so a recovery will not reach the catalog: " +
-	"register it again with a valid token."
+const blockedNote = "\nThe token used to register this check was denied, so the catalog will not be updated when the check " +
+	"recovers. Re-register it with a valid token."
 
 // sendFailingChecksAsAgent sends the status of the failing checks in list with the agent's token, so that a service
 // whose token was deleted does not stay healthy in the catalog. The client gains nothing by it: the servers change only
@@ -41,9 +41,9 @@ func (s *Syncer) sendFailingChecksAsAgent(ctx context.Context, list []*local.Che
 		switch {
 		case err == nil:
 		case failure.Is(err, failure.PermissionDenied), failure.Is(err, failure.Invalid), failure.Is(err, failure.NotFound):
-			s.log.Warn("cannot report a failing check with the agent's token", logging.KeyCheck, c.CheckID, logging.KeyError, err)
+			s.log.Warn("failed to report failing check using the agent token", logging.KeyCheck, c.CheckID, logging.KeyError, err)
 		default:
-			return fmt.Errorf("report the failure of check %s: %w", c.CheckID, err)
+			return fmt.Errorf("report failing check %s: %w", c.CheckID, err)
 		}
 	}
 	return nil

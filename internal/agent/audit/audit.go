@@ -103,7 +103,7 @@ func (l *Log) Begin(ctx context.Context, token string) func(*httpapi.AuditEvent)
 		entry.Time, entry.From, entry.Route, entry.Status = formatTimestamp(e.Time), e.RemoteAddr, e.Pattern, e.Status
 		entry.Method = truncateText(e.Method, maxText)
 		if strings.HasPrefix(e.Pattern, "/v1/acl/token/") && e.Value != "" && l.isTokenSecret(ctx, e.Value) {
-			e.Value = "a secret instead of an accessor"
+			e.Value = "redacted SecretID"
 		}
 		entry.Object, entry.Options = describeRequestTarget(e), formatAllowlistedParams(e.Query)
 		l.lines.Write(encodeLine(entry))

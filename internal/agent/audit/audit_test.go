@@ -72,7 +72,7 @@ func TestLines(t *testing.T) {
 		{exchange: httpapi.AuditEvent{Pattern: "/v1/acl/login", Body: []byte(body(`{"AuthMethod":"ci","BearerToken":"SECRET"}`)), Response: []byte(body(`{"AccessorID":"new","SecretID":"SECRET"}`))},
 			object: "unconfirmed: AuthMethod=ci AccessorID=new"},
 		{exchange: httpapi.AuditEvent{Pattern: "/v1/acl/token", Body: []byte(body(`{"ID":"SECRET","SecretID":"SECRET"}`)), Response: []byte(body(`{"AccessorID":"new","ID":"SECRET"}`))}, object: "AccessorID=new"},
-		{exchange: httpapi.AuditEvent{Pattern: "/v1/acl/token/{id}", Value: secret}, object: "a secret instead of an accessor"},
+		{exchange: httpapi.AuditEvent{Pattern: "/v1/acl/token/{id}", Value: secret}, object: "redacted SecretID"},
 		{exchange: httpapi.AuditEvent{Pattern: "/v1/acl/token/{id}", Value: "a1"}, object: "a1"},
 		{exchange: httpapi.AuditEvent{Pattern: "/v1/acl/token/self"}},
 		{exchange: httpapi.AuditEvent{Pattern: "/v1/config", Body: []byte(`{"Name":"decoy"}`), Object: "Name=real"}, object: "Name=real"},

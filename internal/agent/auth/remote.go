@@ -149,7 +149,8 @@ func (r *remoteTokens) rulesForToken(ctx context.Context, token string) (*aclapi
 		return nil, err
 	}
 	if e.fetchedAt.IsZero() {
-		return nil, failure.Newf(failure.NoServer, "the primary datacenter %s does not answer, and the rules of the token are unknown here", r.primary)
+		return nil, failure.Newf(failure.NoServer, "cannot resolve the token: primary datacenter %s is unreachable and the "+
+			"token is not cached", r.primary)
 	}
 	found := &aclapi.Rules{AccessorID: e.accessor, Description: e.description, Policies: e.policies}
 	if !e.expires.IsZero() {
@@ -241,7 +242,7 @@ func (r *remoteTokens) fetchAndCacheEntry(ctx context.Context, token string) (*r
 	for _, p := range found.Policies {
 		parsed, err := rules.Parse(p.Rules)
 		if err != nil {
-			return nil, failure.Newf(failure.PermissionDenied, "%s: the policy %s cannot be used: %w", failure.TextPermissionDenied, p.Name, err)
+			return nil, failure.Newf(failure.PermissionDenied, "%s: invalid policy %s: %w", failure.TextPermissionDenied, p.Name, err)
 		}
 		policies = append(policies, rules.Policy{Name: p.Name, Rules: parsed})
 	}

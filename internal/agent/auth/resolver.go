@@ -139,7 +139,7 @@ func NewResolver(cfg Config) (*Resolver, error) {
 		err = p.UnmarshalText(text)
 	}
 	if err != nil {
-		return nil, failure.Newf(failure.Invalid, "read the phase of access control from %s: %w; correct or remove the file", r.path, err)
+		return nil, failure.Newf(failure.Invalid, "read the ACL phase from %s: %w; fix or remove the file", r.path, err)
 	}
 	r.phase.Store(uint32(p))
 	return r, nil

@@ -118,7 +118,7 @@ func (s *stateStoreTokens) loadEntry(token string) (*stateEntry, error) {
 			return nil, err
 		}
 		if e.parsed, err = expanded.Rules(s.cfg.Datacenter); err != nil {
-			return nil, failure.Newf(failure.PermissionDenied, "%s: a policy of the token cannot be used: %w", failure.TextPermissionDenied, err)
+			return nil, failure.Newf(failure.PermissionDenied, "%s: the token has an invalid policy: %w", failure.TextPermissionDenied, err)
 		}
 	}
 	for c := range ws {

@@ -84,7 +84,7 @@ func OpenStore(configured Tokens, dir string, onChange func()) (*Store, error) {
 		err = json.Unmarshal(b, &s.overrides)
 	}
 	if err != nil {
-		return nil, failure.Newf(failure.Invalid, "read the tokens of the agent from %s: %w; correct or remove the file", s.path, err)
+		return nil, failure.Newf(failure.Invalid, "read agent tokens from %s: %w; fix or remove the file", s.path, err)
 	}
 	return s, nil
 }
@@ -144,7 +144,7 @@ func (s *Store) Set(name, secret string) error {
 			err = durable.Write(s.path, b)
 		}
 		if err != nil {
-			return failure.Newf(failure.NotStored, "store the token: %w", err)
+			return failure.Newf(failure.NotStored, "persist token: %w", err)
 		}
 	}
 	s.overrides = changed

@@ -59,7 +59,7 @@ func (c *Client) Run(ctx context.Context, ready func()) error {
 				if errors.Is(err, errNoServer) {
 					level = slog.LevelDebug // the log lines about joining show the reason
 				}
-				c.Logger.Log(ctx, level, "could not get a certificate from the servers; will retry", logging.KeyError, err, "pause", d)
+				c.Logger.Log(ctx, level, "failed to get a certificate from the servers, will retry", logging.KeyError, err, "retry_in", d)
 				backoff.SleepUntilSignal(ctx, backoff.RetrySignal(ctx), d)
 			}
 			continue
@@ -67,7 +67,7 @@ func (c *Client) Run(ctx context.Context, ready func()) error {
 		retry = backoff.New(minBackoff, maxBackoff)
 		c.TLS.SetAutoEncryptCert(got.pair, got.trusted)
 		leaf := got.pair.Leaf
-		c.Logger.Info("received a certificate from the servers", "identity", leaf.URIs[0].String(), "until", leaf.NotAfter.UTC().Format(time.RFC3339))
+		c.Logger.Info("received certificate from the servers", "identity", leaf.URIs[0].String(), "expires", leaf.NotAfter.UTC().Format(time.RFC3339))
 		c.awaitRenewalDue(ctx, got)
 	}
 	return nil
@@ -132,7 +132,7 @@ func (c *Client) awaitRenewalDue(ctx context.Context, got *issuedCert) {
 	<-done
 }
 
-var errNoServer = errors.New("no server is known yet: this agent has not joined a cluster")
+var errNoServer = errors.New("no known servers: this agent has not joined a cluster yet")
 
 // requestCertificate sends the request to the servers in random order, until one returns a certificate.
 func (c *Client) requestCertificate(ctx context.Context, pool *rpc.Pool) (*issuedCert, error) {
@@ -200,7 +200,7 @@ func (c *Client) requestCertificateFrom(ctx context.Context, pool *rpc.Pool, add
 		return nil, fmt.Errorf("parse the certificate: %w", err)
 	}
 	if now := time.Now(); now.After(pair.Leaf.NotAfter) || len(pair.Leaf.URIs) != 1 {
-		return nil, fmt.Errorf("the certificate from the server is not valid: it expires on %s; compare the clocks", pair.Leaf.NotAfter.UTC().Format(time.RFC3339))
+		return nil, fmt.Errorf("the server returned an invalid certificate (expiry: %s); check that the clocks are in sync", pair.Leaf.NotAfter.UTC().Format(time.RFC3339))
 	}
 	return &issuedCert{pair: &pair, trusted: trusted, signingRootID: signed.RootID}, nil
 }

@@ -61,18 +61,19 @@ func checkAllowedWithoutCert(req *httpapi.WireRequest) error {
 		return nil
 	case req.Method == http.MethodPut && req.Path == caapi.SignPath && req.RawQuery == "":
 	default:
-		return failure.Newf(failure.PermissionDenied, "%s %s: an agent without a certificate may only request one", req.Method, req.Path)
+		return failure.Newf(failure.PermissionDenied, "%s %s: an agent without a certificate is only allowed to request a certificate", req.Method, req.Path)
 	}
 	var body caapi.SignRequest
 	if err := json.Unmarshal(req.Body, &body); err != nil {
-		return failure.Newf(failure.BadRequest, "request for a certificate: %w", err)
+		return failure.Newf(failure.BadRequest, "invalid certificate request: %w", err)
 	}
 	csr, err := signer.ParseRequest([]byte(body.CSR))
 	if err != nil {
 		return err
 	}
 	if csr.Identity.Kind != spiffe.Agent {
-		return failure.Newf(failure.PermissionDenied, "an agent without a certificate may only request its own, not one for %s", csr.Identity)
+		return failure.Newf(failure.PermissionDenied, "an agent without a certificate can only request an agent certificate, "+
+			"not a certificate for %s", csr.Identity)
 	}
 	return nil
 }
@@ -108,21 +109,21 @@ func WatchRoots(ctx context.Context, store *tlsconf.Store, cluster *leafcert.Sto
 // parseRoots decodes the response of pathRoots.
 func parseRoots(body []byte) (trusted []*x509.Certificate, resp rootsResponse, err error) {
 	if err := json.Unmarshal(body, &resp); err != nil {
-		return nil, resp, fmt.Errorf("decode the roots: %w", err)
+		return nil, resp, fmt.Errorf("decode CA roots: %w", err)
 	}
 	for _, r := range resp.Roots {
 		block, _ := pem.Decode([]byte(r.RootCert))
 		if block == nil {
-			return nil, resp, fmt.Errorf("the root %s is not a certificate in PEM format", r.ID)
+			return nil, resp, fmt.Errorf("CA root %s is not a PEM-encoded certificate", r.ID)
 		}
 		c, err := x509.ParseCertificate(block.Bytes)
 		if err != nil {
-			return nil, resp, fmt.Errorf("parse the root %s: %w", r.ID, err)
+			return nil, resp, fmt.Errorf("parse CA root %s: %w", r.ID, err)
 		}
 		trusted = append(trusted, c)
 	}
 	if resp.ActiveRootID == "" || len(trusted) == 0 {
-		return nil, resp, failure.New(failure.Unavailable, "the cluster's certificate authority has no root yet")
+		return nil, resp, failure.New(failure.Unavailable, "the cluster CA has no root certificate yet")
 	}
 	return trusted, resp, nil
 }

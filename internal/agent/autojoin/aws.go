@@ -39,13 +39,13 @@ func (awsProvider) listAddresses(ctx context.Context, e joinspec.Entry) ([]strin
 	settings, err := config.LoadDefaultConfig(ctx, options...)
 	if err != nil {
 		if e.Get("region") == "" {
-			return nil, fmt.Errorf("region is not set, and could not be determined on this machine: %w", err)
+			return nil, fmt.Errorf("region is not set and could not be detected on this host: %w", err)
 		}
-		return nil, fmt.Errorf("read the settings of AWS: %w", err)
+		return nil, fmt.Errorf("load AWS configuration: %w", err)
 	}
 	creds, err := settings.Credentials.Retrieve(ctx)
 	if err != nil {
-		return nil, fmt.Errorf("no credentials: set access_key_id and secret_access_key, or give the instance a role: %w", err)
+		return nil, fmt.Errorf("no credentials found; set access_key_id and secret_access_key, or attach an IAM role to the instance: %w", err)
 	}
 	endpoint := cmp.Or(e.Get("endpoint"), ec2Endpoint(settings.Region))
 	if !strings.Contains(endpoint, "://") {

@@ -164,12 +164,12 @@ func TestAWSFails(t *testing.T) {
 		{"a key without the right", "region=x" + keys, http.StatusForbidden, `<?xml version="1.0" encoding="UTF-8"?>
 <Response><Errors><Error><Code>UnauthorizedOperation</Code><Message>You are not authorized to perform this operation. User: arn:aws:iam::1:user/AKIA</Message></Error></Errors><RequestID>1</RequestID></Response>`,
 			"status 403 Forbidden: UnauthorizedOperation: You are not authorized to perform this operation. User: arn:aws:iam::1:user/hidden"},
-		{"no machine has the tag", "region=x" + keys, http.StatusOK, `<DescribeInstancesResponse xmlns="http://ec2.amazonaws.com/doc/2016-11-15/"><requestId>1</requestId><reservationSet/></DescribeInstancesResponse>`, "no running machine matches"},
+		{"no machine has the tag", "region=x" + keys, http.StatusOK, `<DescribeInstancesResponse xmlns="http://ec2.amazonaws.com/doc/2016-11-15/"><requestId>1</requestId><reservationSet/></DescribeInstancesResponse>`, "no matching running instances found"},
 		{"a proxy answers", "region=x" + keys, http.StatusBadGateway, "<html>bad gateway</html>", "POST " + s.URL + "/: status 502 Bad Gateway"},
 		{"another document", "region=x" + keys, http.StatusOK, "<html></html>", "cannot read the response: expected element type <DescribeInstancesResponse>"},
 		{"pages without an end", "region=x" + keys, http.StatusOK, ec2First, errPaginationLoop.Error()},
-		{"no region", keys, 0, "", "region is not set, and could not be determined on this machine"},
-		{"no credentials", "region=x", 0, "", "no credentials: set access_key_id and secret_access_key, or give the instance a role"},
+		{"no region", keys, 0, "", "region is not set and could not be detected on this host"},
+		{"no credentials", "region=x", 0, "", "no credentials found; set access_key_id and secret_access_key, or attach an IAM role to the instance"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			status, text = tt.status, tt.body

@@ -29,7 +29,7 @@ const (
 func (a azureProvider) listAddresses(ctx context.Context, e joinspec.Entry) ([]string, error) {
 	subscription := azureSetting(e, "subscription_id", "SUBSCRIPTION_ID")
 	if subscription == "" {
-		return nil, errors.New("subscription_id is missing: set it, or ARM_SUBSCRIPTION_ID in the environment")
+		return nil, errors.New("missing subscription_id; set it or the ARM_SUBSCRIPTION_ID environment variable")
 	}
 	token, err := a.fetchAccessToken(ctx, e)
 	if err != nil {
@@ -66,7 +66,7 @@ func (a azureProvider) listAddresses(ctx context.Context, e joinspec.Entry) ([]s
 			return nil, errPaginationLoop
 		}
 		if !sameSchemeAndHost(page.Next, reqURL) {
-			return nil, errors.New("the next page is on another server, for which the token is not valid")
+			return nil, errors.New("the link to the next page of results points to a different host, where the access token is not valid")
 		}
 		reqURL = page.Next
 	}
@@ -138,7 +138,8 @@ func (a azureProvider) fetchAccessToken(ctx context.Context, e joinspec.Entry) (
 		}
 		req.Header.Set("Metadata", "true")
 		if err := fetchJSON(newMetadataClient(), req, &token); err != nil {
-			return "", fmt.Errorf("no credentials: set tenant_id, client_id and secret_access_key, or give the machine an identity: %w", err)
+			return "", fmt.Errorf("no credentials found; set tenant_id, client_id and secret_access_key, or assign a managed "+
+				"identity to the VM: %w", err)
 		}
 		return token.Access, nil
 	}
@@ -154,7 +155,7 @@ func (a azureProvider) fetchAccessToken(ctx context.Context, e joinspec.Entry) (
 	req.Header.Set("Content-Type", "application/x-www-form-urlencoded")
 	if err := fetchJSON(newHTTPClient(nil), req, &token); err != nil {
 		// The secret may come from the environment, where Entry.Hide does not see it.
-		return "", errors.New("log in: " + strings.ReplaceAll(err.Error(), secret, "hidden"))
+		return "", errors.New("login failed: " + strings.ReplaceAll(err.Error(), secret, "hidden"))
 	}
 	return token.Access, nil
 }

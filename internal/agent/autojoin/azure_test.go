@@ -74,9 +74,9 @@ func TestAzure(t *testing.T) {
 		"subscription_id=sub-1" + tag:                                  "10.0.0.4 10.0.0.6",
 		"subscription_id=sub-1 resource_group=rg vm_scale_set=consul":  "10.1.0.4",
 		"subscription_id=sub-1 resource_group=rg vm_scale_set=other":   "error: status 403 Forbidden: The client 'app' does not have authorization",
-		"subscription_id=sub-2" + tag:                                  "error: the next page is on another server",
-		"subscription_id=empty" + tag:                                  "error: no running machine matches",
-		tag:                                                            "error: subscription_id is missing",
+		"subscription_id=sub-2" + tag:                                  "error: the link to the next page of results points to a different host",
+		"subscription_id=empty" + tag:                                  "error: no matching running instances found",
+		tag:                                                            "error: missing subscription_id",
 		"subscription_id=sub-1 client_id=app tenant_id=tenant-1" + tag: "10.0.0.4 10.0.0.6", // managed identity
 		"subscription_id=s tenant_id=tenant-1 client_id=app secret_access_key=wrong" + tag: "error: log in: POST " + a.loginURL + "/tenant-1/oauth2/v2.0/token: status 401 Unauthorized: AADSTS7000215: Invalid client secret provided: hidden",
 	} {
@@ -85,7 +85,7 @@ func TestAzure(t *testing.T) {
 	t.Setenv("AZURE_CLIENT_ID", "identity-1")
 	expectAddresses(t, newTestFinder(t, "provider=azure subscription_id=sub-1"+tag, a), "10.0.0.4 10.0.0.6")
 	t.Setenv("AZURE_CLIENT_ID", "identity-2")
-	expectAddresses(t, newTestFinder(t, "provider=azure subscription_id=sub-1"+tag, a), "error: no credentials: set tenant_id, client_id and secret_access_key, or give the machine an identity: GET "+
+	expectAddresses(t, newTestFinder(t, "provider=azure subscription_id=sub-1"+tag, a), "error: no credentials found; set tenant_id, client_id and secret_access_key, or assign a managed identity to the VM: GET "+
 		a.metadataURL+"/metadata/identity/oauth2/token: status 400 Bad Request: Identity not found")
 	t.Setenv("ARM_SUBSCRIPTION_ID", "sub-1")
 	t.Setenv("ARM_TENANT_ID", "tenant-1")

@@ -37,13 +37,13 @@ func (execProvider) listAddresses(ctx context.Context, e joinspec.Entry) ([]stri
 	found := strings.Fields(out.buf.String())
 	switch {
 	case err == nil && len(found) == 0:
-		return nil, fmt.Errorf("run %s: it printed no address", command[0])
+		return nil, fmt.Errorf("run %s: the command printed no addresses", command[0])
 	case err == nil:
 		return found, nil
 	case cmd.ProcessState == nil:
 		return nil, err // the process did not start
 	case out.full:
-		return nil, fmt.Errorf("run %s: it printed more than %d MiB", command[0], maxOutputBytes>>20)
+		return nil, fmt.Errorf("run %s: output exceeds %d MiB", command[0], maxOutputBytes>>20)
 	case stderr.Written() == 0:
 		return nil, fmt.Errorf("run %s: %w", command[0], err)
 	default:

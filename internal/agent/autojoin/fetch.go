@@ -45,7 +45,7 @@ func fetchBody(c *http.Client, req *http.Request, errorMessage func(body []byte)
 		}
 		return nil, fmt.Errorf("%s: status %s", label, resp.Status)
 	case len(body) > maxResponseBytes:
-		return nil, fmt.Errorf("%s: the response has more than %d MiB", label, maxResponseBytes>>20)
+		return nil, fmt.Errorf("%s: response exceeds %d MiB", label, maxResponseBytes>>20)
 	}
 	return body, nil
 }
@@ -94,4 +94,4 @@ func jsonErrorMessage(body []byte) string {
 	return resp.Message
 }
 
-var errPaginationLoop = errors.New("the response is endless: a page refers to itself")
+var errPaginationLoop = errors.New("pagination loop: a page of results links to itself")

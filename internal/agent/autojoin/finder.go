@@ -94,7 +94,7 @@ func (f *Finder) queryProvider(ctx context.Context) ([]string, error) {
 	case err != nil:
 		return nil, errors.New(f.redactError(err))
 	case len(found) == 0:
-		return nil, errors.New("no running machine matches")
+		return nil, errors.New("no matching running instances found")
 	}
 	for _, a := range found {
 		if host, _, err := netutil.SplitHostPort(a, 1); err != nil || !isIPOrDottedName(host) {
@@ -102,7 +102,7 @@ func (f *Finder) queryProvider(ctx context.Context) ([]string, error) {
 			if len(shown) > maxShownBytes {
 				shown = shown[:maxShownBytes] + "…"
 			}
-			return nil, fmt.Errorf("the response contains %q, which is neither an IP address nor a host name with a dot", shown)
+			return nil, fmt.Errorf("invalid address %q in the response: expected an IP address or a hostname containing a dot", shown)
 		}
 	}
 	return found, nil

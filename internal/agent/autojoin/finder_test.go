@@ -146,8 +146,8 @@ func TestUnresponsiveProviderTimesOut(t *testing.T) {
 func TestInvalidAddressesAreRejected(t *testing.T) {
 	t.Parallel()
 	for text, found := range map[string][]string{
-		"no running machine matches":                              nil,
-		`the response contains "http://hidden", which is neither`: {"10.0.0.1", "http://s3cret"},
+		"no matching running instances found":                       nil,
+		`invalid address "http://hidden" in the response: expected`: {"10.0.0.1", "http://s3cret"},
 	} {
 		p := &fakeProvider{query: func(context.Context, int) ([]string, error) { return found, nil }}
 		expectAddresses(t, newTestFinder(t, someEntry, p), "error: "+text)
@@ -158,18 +158,18 @@ func TestExec(t *testing.T) {
 	t.Parallel()
 	tests := []struct{ name, command, want string }{
 		{"addresses on lines and in words", `printf '10.0.0.1 10.0.0.2:8301\n\n[2001:db8::1]:8301\n'`, "10.0.0.1 10.0.0.2:8301 [2001:db8::1]:8301"},
-		{"no shell reads the words", "echo $HOME", `error: the response contains "hidden", which is neither an IP address nor a host name with a dot`},
+		{"no shell reads the words", "echo $HOME", `error: invalid address "hidden" in the response: expected an IP address or a hostname containing a dot`},
 		{"names of hosts", "echo a.example:8301 b-1.dc1.example.", "a.example:8301 b-1.dc1.example."},
-		{"a sentence, of which nothing is looked up", `sh -c 'echo found no servers'`, `error: the response contains "found", which is neither`},
-		{"a number that is no address", "echo 10.0.0.256", "error: the response contains"},
+		{"a sentence, of which nothing is looked up", `sh -c 'echo found no servers'`, `error: invalid address "found" in the response: expected`},
+		{"a number that is no address", "echo 10.0.0.256", "error: invalid address"},
 		{"a failure that repeats a secret without a name", `sh -c 'echo bad login $0 >&2; exit 3' correct-horse`, "error: run sh: exit status 3: bad login hidden"},
 		{"a secret that the limit on reasons cuts", `sh -c 'printf %s%0498d $0 0 >&2; exit 3' correct-horse`, "error: run sh: exit status 3: … en0"},
-		{"nothing", "true", "error: run true: it printed no address"},
+		{"nothing", "true", "error: run true: the command printed no addresses"},
 		{"a failure with its reason", `sh -c 'echo 10.0.0.1; echo no such tag, token=s3cret >&2; exit 3' token=s3cret`, "error: run sh: exit status 3: no such tag, token=hidden"},
 		{"a failure without one", "false", "error: run false: exit status 1"},
 		{"no such program", "/nowhere/discover", "error: fork/exec /nowhere/discover: no such file"},
-		{"output without an end", "yes 10.0.0.1", "error: run yes: it printed more than 1 MiB"},
-		{"something else", `sh -c 'echo \<html\>'`, `error: the response contains "<hidden>", which is neither`},
+		{"output without an end", "yes 10.0.0.1", "error: run yes: output exceeds 1 MiB"},
+		{"something else", `sh -c 'echo \<html\>'`, `error: invalid address "<hidden>" in the response: expected`},
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {

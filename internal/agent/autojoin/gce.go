@@ -42,7 +42,7 @@ func (g gceProvider) listAddresses(ctx context.Context, e joinspec.Entry) ([]str
 	if project == "" {
 		body, err := fetchGoogleMetadata(ctx, "project/project-id")
 		if err != nil {
-			return nil, fmt.Errorf("project_name is not set, and could not be determined on this machine: %w", err)
+			return nil, fmt.Errorf("project_name is not set and could not be detected on this host: %w", err)
 		}
 		project = string(body)
 	}
@@ -121,7 +121,7 @@ func fetchGoogleToken(ctx context.Context, credentialsFile string) (string, erro
 	}
 	token, err := creds.TokenSource.Token()
 	if err != nil {
-		return "", fmt.Errorf("get a token: %w", err)
+		return "", fmt.Errorf("get access token: %w", err)
 	}
 	return token.AccessToken, nil
 }
@@ -148,7 +148,7 @@ func fetchInstanceToken(ctx context.Context) (string, error) {
 		err = fetchJSON(newMetadataClient(), req, &token)
 	}
 	if err != nil {
-		return "", fmt.Errorf("no credentials: set credentials_file, or give the instance a service account: %w", err)
+		return "", fmt.Errorf("no credentials found; set credentials_file, or attach a service account to the instance: %w", err)
 	}
 	return token.Access, nil
 }

@@ -75,8 +75,8 @@ func TestGCE(t *testing.T) {
 		"tag_value=consul": "10.132.0.2 fd20:1::2",
 		"tag_value=consul project_name=shop-1 zone_pattern=eu.*": "10.132.0.2",
 		"tag_value=consul zone_pattern=west-*":                   "10.132.0.2",
-		"tag_value=consul zone_pattern=asia":                     "error: no running machine matches",
-		"tag_value=cons":                                         "error: no running machine matches",
+		"tag_value=consul zone_pattern=asia":                     "error: no matching running instances found",
+		"tag_value=cons":                                         "error: no matching running instances found",
 		"tag_value=consul project_name=other":                    "error: status 403 Forbidden: Required 'compute.instances.list' permission for 'projects/other'",
 	} {
 		expectAddresses(t, newTestFinder(t, "provider=gce "+entry, gceProvider{apiURL: s.URL}), want)
@@ -102,8 +102,8 @@ func TestGCEWithACredentialsFile(t *testing.T) {
 	entry := "provider=gce project_name=shop-1 tag_value=consul"
 	expectAddresses(t, newTestFinder(t, entry+" credentials_file="+path, gceProvider{apiURL: s.URL}), "10.132.0.2 fd20:1::2")
 	expectAddresses(t, newTestFinder(t, entry+" credentials_file="+dir+"/none", gceProvider{apiURL: s.URL}), "error: credentials_file: open "+dir+"/none: no such file")
-	expectAddresses(t, newTestFinder(t, entry, gceProvider{apiURL: s.URL}), "error: no credentials: set credentials_file, or give the instance a service account")
-	expectAddresses(t, newTestFinder(t, "provider=gce tag_value=a credentials_file="+path, gceProvider{apiURL: s.URL}), "error: project_name is not set, and could not be determined on this machine")
+	expectAddresses(t, newTestFinder(t, entry, gceProvider{apiURL: s.URL}), "error: no credentials found; set credentials_file, or attach a service account to the instance")
+	expectAddresses(t, newTestFinder(t, "provider=gce tag_value=a credentials_file="+path, gceProvider{apiURL: s.URL}), "error: project_name is not set and could not be detected on this host")
 	t.Setenv("GOOGLE_APPLICATION_CREDENTIALS", path)
 	expectAddresses(t, newTestFinder(t, entry, gceProvider{apiURL: s.URL}), "10.132.0.2 fd20:1::2")
 	t.Setenv("GOOGLE_APPLICATION_CREDENTIALS", "")

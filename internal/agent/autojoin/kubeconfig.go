@@ -105,7 +105,7 @@ func (k k8sProvider) inClusterAPIServer() (*apiServer, error) {
 	}
 	token, err := os.ReadFile(filepath.Join(k.serviceAccountDir, "token"))
 	if err != nil {
-		return nil, fmt.Errorf("the pod has no service account: %w", err)
+		return nil, fmt.Errorf("cannot read the pod's service account token: %w", err)
 	}
 	tlsConf, err := kubeCluster{CA: "ca.crt"}.tlsConfig(kubeUser{}, k.serviceAccountDir)
 	if err != nil {
@@ -123,16 +123,16 @@ func (k k8sProvider) inClusterAPIServer() (*apiServer, error) {
 func parseKubeconfig(text []byte, dir string) (*apiServer, error) {
 	var c kubeconfig
 	if err := yaml.Unmarshal(text, &c); err != nil {
-		return nil, errors.New("it is not a kubeconfig in YAML") // the library's error may contain a secret
+		return nil, errors.New("not a valid kubeconfig YAML file") // the library's error may contain a secret
 	}
 	cluster, user, err := c.currentContext()
 	if err != nil {
 		return nil, err
 	}
 	if user.Exec != nil || user.AuthProvider != nil || user.As != "" {
-		return nil, errors.New("its user authenticates with a plugin or by impersonation, which is not supported: " +
-			"use one with a token or a certificate, " +
-			`or provider=exec command="kubectl get pods --selector app=consul --output jsonpath={.items[*].status.podIP}"`)
+		return nil, errors.New("authentication plugins and impersonation are not supported; use a kubeconfig user with a " +
+			"token or client certificate, or use provider=exec command=\"kubectl get pods --selector app=consul " +
+			"--output jsonpath={.items[*].status.podIP}\"")
 	}
 	if user.TokenFile != "" {
 		token, err := os.ReadFile(resolvePath(dir, user.TokenFile))
@@ -155,7 +155,7 @@ func parseKubeconfig(text []byte, dir string) (*apiServer, error) {
 	if cluster.Proxy != "" {
 		proxy, err := url.Parse(cluster.Proxy)
 		if err != nil {
-			return nil, errors.New("proxy-url is not a URL")
+			return nil, errors.New("proxy-url is not a valid URL")
 		}
 		s.client.Transport.(*http.Transport).Proxy = http.ProxyURL(proxy)
 	}
@@ -177,9 +177,9 @@ func (c *kubeconfig) currentContext() (cluster kubeCluster, user kubeUser, err e
 				return cl.Cluster, user, nil
 			}
 		}
-		return cluster, user, fmt.Errorf("context %q has no cluster with a server", c.Current)
+		return cluster, user, fmt.Errorf("context %q does not refer to a cluster with a server address", c.Current)
 	}
-	return cluster, user, fmt.Errorf("context %q does not exist: set current-context", c.Current)
+	return cluster, user, fmt.Errorf("context %q not found; set current-context to an existing context", c.Current)
 }
 
 // tlsConfig returns the TLS configuration for connections to the cluster.
@@ -192,7 +192,7 @@ func (c kubeCluster) tlsConfig(u kubeUser, dir string) (*tls.Config, error) {
 	if caPEM != nil {
 		tlsConf.RootCAs = x509.NewCertPool()
 		if !tlsConf.RootCAs.AppendCertsFromPEM(caPEM) {
-			return nil, errors.New("certificate-authority has no certificate")
+			return nil, errors.New("no certificates found in certificate-authority")
 		}
 	}
 	cert, err := readInlineOrFile(u.CertData, u.Cert, dir)

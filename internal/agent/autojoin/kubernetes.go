@@ -40,7 +40,7 @@ func (k k8sProvider) listAddresses(ctx context.Context, e joinspec.Entry) ([]str
 	for {
 		req, err := http.NewRequestWithContext(ctx, http.MethodGet, pods+query.Encode(), nil)
 		if err != nil {
-			return nil, fmt.Errorf("address of the API server: %w", err)
+			return nil, fmt.Errorf("invalid API server address: %w", err)
 		}
 		server.setAuthHeader(req)
 		var page struct {
@@ -143,4 +143,4 @@ func (s *apiServer) setAuthHeader(req *http.Request) {
 	}
 }
 
-var errNoKubernetes = errors.New("no kubeconfig, and this agent does not run in a pod: set kubeconfig")
+var errNoKubernetes = errors.New("no kubeconfig found and the agent is not running in a pod; set kubeconfig")

@@ -100,13 +100,13 @@ users:
 		{"addresses of the hosts", config("certificate-authority: ca.crt", "token: t0ken"), selectors + " host_network=true", "192.168.1.5:9301 192.168.1.6"},
 		{"another namespace", config("certificate-authority: ca.crt", "token: t0ken"), " namespace=shop", `error: status 403 Forbidden: pods is forbidden: User "system:serviceaccount:shop:default" cannot list resource "pods"`},
 		{"one namespace", config("certificate-authority: ca.crt", "token: t0ken"), selectors + " namespace=consul", running},
-		{"a namespace without pods", config("certificate-authority: ca.crt", "token: t0ken"), " namespace=empty", "error: no running machine matches"},
+		{"a namespace without pods", config("certificate-authority: ca.crt", "token: t0ken"), " namespace=empty", "error: no matching running instances found"},
 		{"a wrong token", config("certificate-authority: ca.crt", "token: 0ld"), selectors, "error: status 401 Unauthorized: Unauthorized"},
 		{"no authority", config("tls-server-name: ''", "token: t0ken"), selectors, "error: certificate signed by unknown authority"},
-		{"a plugin", config("certificate-authority: ca.crt", "exec: {command: aws-iam-authenticator}"), selectors, "error: its user authenticates with a plugin or by impersonation, which is not supported: use one with a token or a certificate, or provider=exec"},
-		{"no such context", strings.Replace(config("", ""), "current-context: shop", "current-context: gone", 1), selectors, `error: context "gone" does not exist: set current-context`},
-		{"no such cluster", strings.Replace(config("", ""), "current-context: shop", "current-context: other", 1), selectors, `error: context "other" has no cluster with a server`},
-		{"another document", "s3cret: [", selectors, "error: it is not a kubeconfig in YAML"},
+		{"a plugin", config("certificate-authority: ca.crt", "exec: {command: aws-iam-authenticator}"), selectors, "error: authentication plugins and impersonation are not supported; use a kubeconfig user with a token or client certificate, or use provider=exec"},
+		{"no such context", strings.Replace(config("", ""), "current-context: shop", "current-context: gone", 1), selectors, `error: context "gone" not found; set current-context`},
+		{"no such cluster", strings.Replace(config("", ""), "current-context: shop", "current-context: other", 1), selectors, `error: context "other" does not refer to a cluster with a server`},
+		{"another document", "s3cret: [", selectors, "error: not a valid kubeconfig YAML file"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			expectAddresses(t, newTestFinder(t, "provider=k8s kubeconfig="+writeFile(t, dir, "config", tt.config)+tt.arguments, nil), tt.want)

@@ -327,7 +327,7 @@ func (s *Store) watchEntry(ctx context.Context, k key, e *entry) {
 			return
 		case err != nil:
 			e.markFailing(time.Now())
-			s.cfg.Logger.Debug("could not update a view", "name", k.name, logging.KeyError, err)
+			s.cfg.Logger.Debug("failed to refresh cache entry", "name", k.name, logging.KeyError, err)
 			if !u.stale && !s.refreshWithStaleRead(ctx, k, e) {
 				return
 			}

@@ -152,7 +152,7 @@ func (s *Store) executePreparedQuery(ctx context.Context, k key, from netip.Addr
 	}
 	found, err := catalogapi.ParseHealthResult(resp.Nodes, nil)
 	if err != nil {
-		return nil, 0, failure.Newf(failure.Internal, "read the result of query %q: %w", k.name, err)
+		return nil, 0, failure.Newf(failure.Internal, "decode result of prepared query %q: %w", k.name, err)
 	}
 	out := &QueryResult{Name: resp.Service, Datacenter: resp.Datacenter, Service: newService(found.Rows()), TTL: -1}
 	if resp.PeerName != "" {

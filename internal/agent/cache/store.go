@@ -59,7 +59,7 @@ type Options struct {
 }
 
 // ErrNotCached is returned if the result is not cached and Wait is not set.
-var ErrNotCached = failure.New(failure.Unavailable, "not in memory")
+var ErrNotCached = failure.New(failure.Unavailable, "not cached")
 
 // Store is the cache. Its methods may be called concurrently while Run is running; before and afterwards, lookups that
 // need servers fail with Unavailable.
@@ -193,7 +193,7 @@ func (s *Store) Node(ctx context.Context, dc, name string, o Options) (*Node, er
 func (s *Store) Intentions(ctx context.Context, token, service string) (*intention.Rules, error) {
 	c, err := s.lookupContent(ctx, key{kind: kindIntentions, name: service, token: token}, Options{Wait: true})
 	if err == nil && (c == nil || c.intentions == nil) {
-		err = failure.New(failure.Unavailable, "the servers are older than this agent and know no intentions")
+		err = failure.New(failure.Unavailable, "the servers run an older version that does not support intentions")
 	}
 	if err != nil {
 		return nil, client.StripStatus(err)
@@ -315,12 +315,12 @@ func decodeContent(k key, body []byte, old *content) (*content, error) {
 	case kindIntentions:
 		c.exists, c.intentions = true, &intention.Rules{}
 		if err = json.Unmarshal(body, c.intentions); err != nil {
-			return nil, failure.Newf(failure.Internal, "read the intentions of service %q: %w", k.name, err)
+			return nil, failure.Newf(failure.Internal, "read intentions for service %q: %w", k.name, err)
 		}
 	case kindVirtualIP:
 		var addresses struct{ Automatic netip.Addr }
 		if err = json.Unmarshal(body, &addresses); err != nil {
-			return nil, failure.Newf(failure.Internal, "read the virtual address of %q: %w", k.name, err)
+			return nil, failure.Newf(failure.Internal, "read virtual IP of %q: %w", k.name, err)
 		}
 		c.virtualIP, c.exists = addresses.Automatic, addresses.Automatic.IsValid()
 	case kindRaw:

@@ -42,7 +42,7 @@ func (r *Runner) newRemoteAliasProbe(d *Definition) probe {
 	absent, index := false, uint64(0)
 	return func(ctx context.Context) (string, string) {
 		if r.cfg.API == nil {
-			return api.Critical, "this agent cannot follow other nodes"
+			return api.Critical, "this agent cannot watch checks on other nodes"
 		}
 		var (
 			err         error

@@ -43,7 +43,7 @@ func normalizeJSONKeys(data []byte, fields map[string]string) ([]byte, error) {
 		case !ok:
 			return nil, fmt.Errorf("json: unknown field %q", name)
 		case slices.Contains(seen, field):
-			return nil, fmt.Errorf("json: field %q is given twice, in two spellings", field)
+			return nil, fmt.Errorf("json: field %q is set twice with different spellings", field)
 		case len(seen) > 0:
 			renamed = append(renamed, ',')
 		}

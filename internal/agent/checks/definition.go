@@ -237,13 +237,13 @@ func (d *Definition) Validate() error {
 	case !probe && !alias && d.TTL <= 0:
 		return errors.New("TTL must be > 0 for TTL checks") // Consul's text
 	case len(kinds) > 1:
-		return fmt.Errorf("a check does one thing, this one asks for %s", joinKinds(kinds))
+		return fmt.Errorf("a check must have exactly one type, but this one specifies %s", joinKinds(kinds))
 	case d.OutputMaxSize < 0:
 		return errors.New("MaxOutputMaxSize must be positive") // Consul's text
 	case d.FailuresBeforeWarning > d.FailuresBeforeCritical:
 		return errors.New("FailuresBeforeWarning can't be higher than FailuresBeforeCritical") // Consul's text
 	case d.Timeout < 0, d.DeregisterCriticalServiceAfter < 0, d.SuccessBeforePassing < 0, d.FailuresBeforeWarning < 0:
-		return errors.New("a duration or a number of results is negative")
+		return errors.New("durations and success or failure thresholds must not be negative")
 	}
 	return nil
 }

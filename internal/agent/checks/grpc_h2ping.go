@@ -100,15 +100,15 @@ func h2PingOnce(conn io.ReadWriter) error {
 	header := make([]byte, h2HeaderSize)
 	for range h2MaxFramesRead {
 		if _, err := io.ReadFull(conn, header); err != nil {
-			return fmt.Errorf("no answer: %w", err)
+			return fmt.Errorf("no response: %w", err)
 		}
 		length := int64(header[0])<<16 | int64(header[1])<<8 | int64(header[2])
 		if length > h2MaxFrame {
-			return errors.New("the answer is not HTTP/2")
+			return errors.New("the response is not HTTP/2")
 		}
 		var payload bytes.Buffer
 		if _, err := io.CopyN(&payload, conn, length); err != nil {
-			return fmt.Errorf("no answer: %w", err)
+			return fmt.Errorf("no response: %w", err)
 		}
 		kind, flags := header[3], header[4]
 		switch {
@@ -122,5 +122,5 @@ func h2PingOnce(conn io.ReadWriter) error {
 			return errors.New("the server sent GOAWAY")
 		}
 	}
-	return errors.New("no answer to the ping")
+	return errors.New("no response to the ping")
 }

@@ -143,7 +143,8 @@ func checkSameHostRedirect(next *http.Request, via []*http.Request) error {
 	}
 	from, to := via[0].URL, next.URL
 	if !strings.EqualFold(from.Hostname(), to.Hostname()) || portOrDefault(from) != portOrDefault(to) && (to.Scheme != "https" || portOrDefault(to) != "443") {
-		return fmt.Errorf("it redirects to another host or port, %s://%s, which checks do not follow: name that address in the check, or set check_redirects_to_other_hosts", to.Scheme, to.Host)
+		return fmt.Errorf("redirect to a different host or port (%s://%s) was not followed; point the check at that address, "+
+			"or set check_redirects_to_other_hosts", to.Scheme, to.Host)
 	}
 	return nil
 }
@@ -272,7 +273,7 @@ func newDialer(allowed []netip.Prefix) *net.Dialer {
 			}
 			ip := to.Addr().Unmap().WithZone("")
 			if !slices.ContainsFunc(allowed, func(p netip.Prefix) bool { return p.Contains(ip) }) {
-				return fmt.Errorf("checks may not reach %s: it is in no network of check_allowed_cidrs", ip)
+				return fmt.Errorf("check target %s is not allowed by check_allowed_cidrs", ip)
 			}
 			return nil
 		}

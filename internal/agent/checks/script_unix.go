@@ -16,7 +16,7 @@ func queryOSService(ctx context.Context, name string) (string, string) {
 	out, err := exec.CommandContext(ctx, "systemctl", "is-active", "--", name).Output()
 	state := strings.TrimSpace(string(out))
 	if state == "" && err != nil {
-		return api.Critical, fmt.Sprintf("Service %s: systemd cannot be asked: %s", name, err)
+		return api.Critical, fmt.Sprintf("Service %s: failed to query systemd: %s", name, err)
 	}
 	text := fmt.Sprintf("Service %s is %s", name, state)
 	switch state {

@@ -66,7 +66,7 @@ func New(cfg Config, api *client.Client) *Syncer {
 }
 
 // errDisabled is returned if the servers do not accept coordinates.
-var errDisabled = errors.New("the servers do not accept coordinates because disable_coordinates is set on them; set it on this agent, too")
+var errDisabled = errors.New("the servers have disable_coordinates set and do not accept network coordinates; set it on this agent as well")
 
 // Run compares and sends the coordinate until ctx is canceled.
 func (s *Syncer) Run(ctx context.Context, ready func()) error {
@@ -93,7 +93,7 @@ func (s *Syncer) Run(ctx context.Context, ready func()) error {
 			}
 			loggedDisabled = true
 		case err != nil:
-			s.log.Debug("could not send the network coordinate to the servers; will retry", logging.KeyError, err)
+			s.log.Debug("failed to send network coordinate to the servers, will retry", logging.KeyError, err)
 		}
 		interval := s.syncInterval()
 		timer.Reset(interval + randomJitter(interval))
@@ -123,7 +123,7 @@ func (s *Syncer) syncCoordinate(ctx context.Context, t *threshold) error {
 		Coord coordinate.Coordinate
 	}{s.cfg.Node, current}
 	if _, err := s.api.Put(ctx, "/v1/coordinate/update", client.Options{}, update, nil); err != nil {
-		return fmt.Errorf("send the coordinate of this node: %w", translateDisabledError(err))
+		return fmt.Errorf("update this node's coordinate: %w", translateDisabledError(err))
 	}
 	t.recordUpdate(time.Now())
 	return nil
@@ -137,7 +137,7 @@ func (s *Syncer) fetchStoredCoordinate(ctx context.Context) (*coordinate.Coordin
 	case failure.Is(err, failure.NotFound):
 		return nil, nil
 	case err != nil:
-		return nil, fmt.Errorf("get the coordinate of this node: %w", translateDisabledError(err))
+		return nil, fmt.Errorf("read this node's coordinate: %w", translateDisabledError(err))
 	case len(entries) == 0:
 		return nil, nil
 	}

@@ -97,11 +97,11 @@ func (r *parser) parseServices(list []schema.Definition) []locatedService {
 			}
 		}
 		if !local.IsKnownKind(def.Kind) {
-			r.addWarning(from.At, keyService, "unknown kind %q: it is treated as an ordinary service", def.Kind)
+			r.addWarning(from.At, keyService, "unknown kind %q; treating it as a regular service", def.Kind)
 			def.Kind = ""
 		}
 		if ip, err := netip.ParseAddr(def.Address); err == nil && ip.IsUnspecified() {
-			r.addWarning(from.At, keyService, "the address %s cannot be reached: the agent's address is used", def.Address)
+			r.addWarning(from.At, keyService, "address %s is not routable; using the agent's address instead", def.Address)
 			def.Address = ""
 		}
 		if def.ID == "" {
@@ -138,7 +138,7 @@ func (r *parser) dedupeServices(services []locatedService) []locatedService {
 	return slices.DeleteFunc(services, func(s locatedService) bool {
 		overridden := s.ID != "" && last[s.ID] != s.at
 		if overridden {
-			r.addWarning(s.at, keyService, "service id %q is declared again at %s: this one has no effect", s.ID, last[s.ID])
+			r.addWarning(s.at, keyService, "service ID %q is redefined at %s; ignoring this definition", s.ID, last[s.ID])
 		}
 		return overridden
 	})
@@ -164,7 +164,7 @@ func (r *parser) dedupeChecks(services []locatedService, standalone []locatedChe
 		if id == "" || last[id] == at {
 			return false
 		}
-		r.addWarning(at.at, key, "check id %q is declared again at %s: this one has no effect", id, last[id].at)
+		r.addWarning(at.at, key, "check ID %q is redefined at %s; ignoring this definition", id, last[id].at)
 		return true
 	}
 	for _, s := range services {
@@ -198,16 +198,16 @@ func (r *parser) keepFirstCheckType(at config.Origin, key string, d *checks.Defi
 		{checks.OSService, &d.OSService}, {checks.H2Ping, &d.H2PING}, {checks.Alias, &d.AliasNode}, {checks.Alias, &d.AliasService},
 	} {
 		if other.kind != kind && *other.field != "" {
-			r.addWarning(at, key, "a check has one type, here %s: %s has no effect", kind, other.kind)
+			r.addWarning(at, key, "a check can have only one type; using %s and ignoring %s", kind, other.kind)
 			*other.field = ""
 		}
 	}
 	if len(d.ScriptArgs) > 0 && kind != checks.Script && kind != checks.Docker {
-		r.addWarning(at, key, "a check has one type, here %s: its program has no effect", kind)
+		r.addWarning(at, key, "a check can have only one type; using %s and ignoring the script", kind)
 		d.ScriptArgs = nil
 	}
 	if kind == checks.Alias && d.Interval != 0 {
-		r.addWarning(at, key, "an alias check is updated immediately: interval has no effect")
+		r.addWarning(at, key, "interval is ignored for alias checks, which update immediately")
 		d.Interval = 0
 	}
 }
@@ -248,7 +248,7 @@ func (r *parser) recordOrphanChecks(standalone []locatedCheck) {
 		known := slices.ContainsFunc(r.definitions.Services, func(s *local.ServiceDefinition) bool { return s.ID == c.ServiceID })
 		if c.ServiceID != "" && !known {
 			r.definitions.Orphans = append(r.definitions.Orphans, config.Problem{
-				Where: c.at, Key: keyCheck, What: fmt.Sprintf("no file declares the service %q", c.ServiceID), Do: "declare it, or correct service_id",
+				Where: c.at, Key: keyCheck, What: fmt.Sprintf("service %q is not defined in any configuration file", c.ServiceID), Do: "define the service, or fix service_id",
 			})
 		}
 	}

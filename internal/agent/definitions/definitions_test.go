@@ -73,17 +73,17 @@ func TestIgnoredSettingsWarn(t *testing.T) {
 	t.Parallel()
 	const good = `{"service": {"name": "good", "port": 1, "check": {"id": "c", "ttl": "1s"}}}`
 	tests := []struct{ name, text, want, services, checks string }{
-		{"a service id twice", `{"service": {"id": "good", "name": "x"}}`, `a.json:1:13: service: service id "good" is declared again at b.json:1:13: this one has no effect`, "good=x[]", ""},
-		{"the check id of another service", `{"service": {"name": "x", "check": {"id": "c", "ttl": "1s"}}}`, `a.json:1:13: service: check id "c" is declared again at b.json:1:13`, "good=good[] x=x[c]", ""},
-		{"a check id of a service", `{"check": {"id": "c", "name": "x", "ttl": "1s"}}`, `a.json:1:13: service: check id "c" is declared again at b.json:1:11`, "good=good[]", "c"},
+		{"a service id twice", `{"service": {"id": "good", "name": "x"}}`, `a.json:1:13: service: service ID "good" is redefined at b.json:1:13; ignoring this definition`, "good=x[]", ""},
+		{"the check id of another service", `{"service": {"name": "x", "check": {"id": "c", "ttl": "1s"}}}`, `a.json:1:13: service: check ID "c" is redefined at b.json:1:13`, "good=good[] x=x[c]", ""},
+		{"a check id of a service", `{"check": {"id": "c", "name": "x", "ttl": "1s"}}`, `a.json:1:13: service: check ID "c" is redefined at b.json:1:11`, "good=good[]", "c"},
 		{"a check id twice in one service", `{"service": {"name": "x", "checks": [{"ttl": "1s"}, {"id": "d", "ttl": "1s"}, {"id": "d", "ttl": "2s"}]}}`,
-			`check id "d" is declared again`, "good=good[c] x=x[service:x:1 d]", ""},
-		{"a check outside services twice", `{"checks": [{"id": "d", "name": "x", "ttl": "1s"}, {"name": "d", "ttl": "1s"}]}`, `b.json:1:13: check: check id "d" is declared again at b.json:1:52`, "good=good[c]", "d"},
+			`check ID "d" is redefined`, "good=good[c] x=x[service:x:1 d]", ""},
+		{"a check outside services twice", `{"checks": [{"id": "d", "name": "x", "ttl": "1s"}, {"name": "d", "ttl": "1s"}]}`, `b.json:1:13: check: check ID "d" is redefined at b.json:1:52`, "good=good[c]", "d"},
 		{"an unknown kind", `{"service": {"name": "x", "kind": "y"}}`, `unknown kind "y"`, "good=good[c] x=x[]", ""},
-		{"a wildcard address", `{"service": {"name": "x", "address": "0.0.0.0"}}`, "the address 0.0.0.0 cannot be reached", "good=good[c] x=x[]", ""},
-		{"a check with two types", `{"check": {"name": "x", "http": "http://a", "tcp": "a:1", "interval": "1s"}}`, "a check has one type, here http: tcp has no effect", "good=good[c]", "x"},
-		{"a program beside a TTL", `{"check": {"name": "x", "ttl": "1s", "args": ["a"]}}`, "its program has no effect", "good=good[c]", "x"},
-		{"an alias with an interval", `{"check": {"name": "x", "alias_service": "good", "interval": "1s"}}`, "interval has no effect", "good=good[c]", "x"},
+		{"a wildcard address", `{"service": {"name": "x", "address": "0.0.0.0"}}`, "address 0.0.0.0 is not routable", "good=good[c] x=x[]", ""},
+		{"a check with two types", `{"check": {"name": "x", "http": "http://a", "tcp": "a:1", "interval": "1s"}}`, "a check can have only one type; using http and ignoring tcp", "good=good[c]", "x"},
+		{"a program beside a TTL", `{"check": {"name": "x", "ttl": "1s", "args": ["a"]}}`, "ignoring the script", "good=good[c]", "x"},
+		{"an alias with an interval", `{"check": {"name": "x", "alias_service": "good", "interval": "1s"}}`, "interval is ignored", "good=good[c]", "x"},
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
@@ -115,7 +115,7 @@ func TestIgnoredSettingsWarn(t *testing.T) {
 func TestOrphans(t *testing.T) {
 	t.Parallel()
 	d, err := definitions.Read(loadConfig(t, `{"service": {"name": "x"}, "checks": [{"name": "a", "ttl": "1s", "service_id": "x"}, {"name": "b", "ttl": "1s", "ServiceID": "y"}]}`))
-	if err != nil || len(d.Orphans) != 1 || !strings.Contains(d.Orphans[0].String(), `check: no file declares the service "y"`) {
+	if err != nil || len(d.Orphans) != 1 || !strings.Contains(d.Orphans[0].String(), `check: service "y" is not defined in any configuration file`) {
 		t.Errorf("orphans %v, error %v, want one of y", d.Orphans, err)
 	}
 }

@@ -54,7 +54,7 @@ func (a *Agent) Exchange(ctx context.Context, token string, req Request) (string
 	issuer := client.New(a.API)
 	credential, err := issuer.IssueCredential(ctx, req.Node, req.Method, req.URI, client.Options{Token: token})
 	if client.StatusCode(err) == http.StatusNotFound {
-		return "", failure.New(failure.Unsupported, "it issues no credentials for requests to other nodes")
+		return "", failure.New(failure.Unsupported, "the server cannot issue credentials for requests to other nodes")
 	}
 	return credential, client.StripStatus(err)
 }
@@ -132,14 +132,14 @@ func (a *Agent) redeemAtIssuer(ctx context.Context, r *Redemption) (*Grant, erro
 	// Anyone can write an address into a credential, and the host at that address decides what the request may do.
 	var servers []string
 	if _, err := client.New(a.API).Get(ctx, "/v1/status/peers", client.Options{Stale: true}, &servers); err != nil {
-		return nil, failure.Newf(failure.Unavailable, "read the servers to check a credential: %w", client.StripStatus(err))
+		return nil, failure.Newf(failure.Unavailable, "list servers to verify the credential: %w", client.StripStatus(err))
 	}
 	if !slices.Contains(servers, issuer) {
 		return nil, errInvalid
 	}
 	g, err := rpc.Call(ctx, a.Pool, issuer, redeemMethod, r)
 	if err != nil && !failure.Is(err, failure.PermissionDenied) {
-		return nil, failure.Newf(failure.Unavailable, "check a credential at server %s: %w", issuer, err)
+		return nil, failure.Newf(failure.Unavailable, "verify credential with server %s: %w", issuer, err)
 	}
 	return g, err
 }

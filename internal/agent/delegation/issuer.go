@@ -56,7 +56,7 @@ func splitCredential(credential string) (issuerAddr string, sealed []byte, ok bo
 }
 
 var errInvalid = failure.New(failure.PermissionDenied,
-	failure.TextPermissionDenied+": the credential has expired, or is for another node or request")
+	failure.TextPermissionDenied+": the credential has expired or was issued for a different node or request")
 
 // ACLs resolves tokens; auth.Resolver implements it.
 type ACLs interface {
@@ -121,10 +121,10 @@ func (i *Issuer) handleIssueCredential(ctx context.Context, r *httpapi.Request) 
 	}
 	req := Request{Node: r.Query.Get("node"), Method: r.Query.Get("method"), URI: r.Query.Get("uri")}
 	if req.Node == "" || req.Method == "" || req.URI == "" {
-		return nil, failure.New(failure.BadRequest, "the parameters node, method and uri are required")
+		return nil, failure.New(failure.BadRequest, "the node, method and uri parameters are required")
 	}
 	if len(req.Node)+len(req.URI)+len(token) > maxSize {
-		return nil, failure.Newf(failure.BadRequest, "node, uri and the token exceed %d bytes", maxSize)
+		return nil, failure.Newf(failure.BadRequest, "the combined size of node, uri and the token exceeds %d bytes", maxSize)
 	}
 	p, ok := parseDelegableRequest(req)
 	if !ok || token == "" {
@@ -147,7 +147,7 @@ func (i *Issuer) handleRedeemCredential(ctx context.Context, r *Redemption) (*Gr
 		return nil, errInvalid
 	}
 	if !i.cfg.ACLs.Enabled() { // the resolver would allow everything, although the calling agent checks tokens
-		return nil, failure.New(failure.Unavailable, "the server that issued the credential does not check tokens yet")
+		return nil, failure.New(failure.Unavailable, "the server that issued the credential has not enabled ACLs yet")
 	}
 	resolver := authz.Resolver(i.cfg.ACLs)
 	if p.op == readDenials || p.op == setAgentToken { // as their routes do
@@ -156,7 +156,7 @@ func (i *Issuer) handleRedeemCredential(ctx context.Context, r *Redemption) (*Gr
 	auth, err := resolver.Resolve(ctx, token)
 	if failure.Is(err, failure.PermissionDenied) {
 		// Not the usual message, by which callers recognize an agent that does not support credentials.
-		return nil, failure.New(failure.PermissionDenied, failure.TextPermissionDenied+": the token of the credential does not exist")
+		return nil, failure.New(failure.PermissionDenied, failure.TextPermissionDenied+": the token that the credential was issued for does not exist")
 	}
 	if err != nil {
 		return nil, err
@@ -237,7 +237,8 @@ func (i *Issuer) grantedPermissions(auth authz.Authorizer, p parsedRequest, serv
 func (i *Issuer) fetchSecretIfCallerIsNode(ctx context.Context, token string, p parsedRequest) (string, error) {
 	if caller := i.cfg.Caller(ctx); !caller.Server && !strings.EqualFold(caller.Node, p.node) {
 		return "", failure.Newf(failure.PermissionDenied,
-			"%s: the certificate of the agent does not prove that it is node %s; issue one that names the node, and restart the agent",
+			"%s: the agent's certificate does not identify it as node %s; issue a certificate that includes the node name and "+
+				"restart the agent",
 			failure.TextPermissionDenied, p.node)
 	}
 	var found struct{ SecretID string }

@@ -145,7 +145,7 @@ func (x *exchange) routeQuery() error {
 		x.setRcodeAndClearRecords(dns.RcodeNameError)
 		x.msg.Authority = append(x.msg.Authority, x.soaRecord())
 	default:
-		x.server.log.Debug("could not answer a DNS query", "error", err)
+		x.server.log.Debug("failed to answer DNS query", "error", err)
 		x.setRcodeAndClearRecords(dns.RcodeServerFailure)
 	}
 	return nil

@@ -45,8 +45,8 @@ func (f *inFlightQueries) release(question string) {
 }
 
 var (
-	errLoop               = errors.New("the recursors forward our queries back to us")
-	errNoRecursorResponse = errors.New("no recursor answered")
+	errLoop               = errors.New("forwarding loop: the recursors send queries back to this agent")
+	errNoRecursorResponse = errors.New("no recursor responded")
 )
 
 // forwardToRecursors forwards a query for another zone.
@@ -62,7 +62,7 @@ func (x *exchange) forwardToRecursors() error {
 	}
 	resp, err := x.queryRecursors(x.req.PackForRecursor(), x.via, x.maxResponseBytes())
 	if err != nil {
-		x.server.log.Debug("could not forward a DNS query", "error", err)
+		x.server.log.Debug("failed to forward DNS query", "error", err)
 		x.msg.Rcode = dns.RcodeServerFailure
 		return nil
 	}

@@ -73,7 +73,7 @@ func New(c Config) (*Server, error) {
 		s.zones = append(s.zones, zone{wire})
 	}
 	if len(s.zones) == 0 || c.Domain == "" || c.Lookup == nil {
-		return nil, errors.New("a DNS server needs a domain and a lookup")
+		return nil, errors.New("the DNS server requires a domain and a lookup")
 	}
 	s.inFlight.count = map[string]int{}
 	s.dial = (&net.Dialer{}).DialContext
@@ -104,7 +104,7 @@ func (s *Server) SetSettings(settings Settings) {
 	var recursors []string
 	for _, at := range settings.Recursors {
 		if s.isOwnListenAddress(at) {
-			s.log.Warn("ignoring a recursor that is this agent itself", "recursor", at)
+			s.log.Warn("ignoring recursor that points to this agent", "recursor", at)
 			continue
 		}
 		recursors = append(recursors, at)
@@ -302,7 +302,7 @@ func (s *Server) serveConns(ctx context.Context, ln net.Listener) error {
 		case errors.Is(err, net.ErrClosed):
 			return fmt.Errorf("accept DNS connections on %v: %w", ln.Addr(), err)
 		case err != nil:
-			s.log.Warn("could not accept a DNS connection", logging.KeyError, err)
+			s.log.Warn("failed to accept DNS connection", logging.KeyError, err)
 			backoff.Sleep(ctx, socketErrorDelay)
 			continue
 		}

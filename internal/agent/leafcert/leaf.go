@@ -120,7 +120,7 @@ func (s *Store) acquireEntry(k key) (*entry, error) {
 	e := s.leaves[k]
 	if e == nil {
 		if len(s.leaves) >= s.cfg.MaxLeaves && !s.evictOldestIdleLocked() {
-			return nil, failure.Newf(failure.RateLimited, "this agent keeps %d certificates already, all of them in use", len(s.leaves))
+			return nil, failure.Newf(failure.RateLimited, "the leaf certificate cache is full: all %d certificates are in use", len(s.leaves))
 		}
 		ctx, cancel := context.WithCancel(s.running)
 		e = &entry{key: k, cancel: cancel}
@@ -197,7 +197,7 @@ func (s *Store) runRenewalLoop(ctx context.Context, e *entry, r *rootsWatch) {
 		retry.Reset()
 		fastRetry.Reset()
 		e.state.Set(leafState{leaf: leaf})
-		s.cfg.Logger.Debug("created a certificate", logging.KeyService, e.key.service, "serial", leaf.SerialNumber, "until", leaf.ValidBefore)
+		s.cfg.Logger.Debug("issued leaf certificate", logging.KeyService, e.key.service, "serial", leaf.SerialNumber, "expires", leaf.ValidBefore)
 		if !s.awaitRenewalDue(ctx, e, leaf, r) {
 			return
 		}
@@ -232,7 +232,7 @@ func (s *Store) publishSignError(e *entry, err error, firstAttemptAt time.Time) 
 		if !old.isUnexpired(now) {
 			level = s.cfg.Logger.Error
 		}
-		level("cannot renew a certificate; will retry", logging.KeyService, e.key.service, "until", old.ValidBefore, logging.KeyError, err)
+		level("failed to renew leaf certificate, will retry", logging.KeyService, e.key.service, "expires", old.ValidBefore, logging.KeyError, err)
 		e.state.Set(leafState{leaf: old, err: err})
 		return !old.isUnexpired(now) && s.removeIfUnusedSince(e, now.Add(-s.cfg.IdleAfter))
 	}
@@ -264,7 +264,7 @@ func (s *Store) awaitActiveRoot(ctx context.Context, r *rootsWatch) (*Roots, err
 		select {
 		case <-changed:
 		case <-deadline.C:
-			return nil, failure.New(failure.Unavailable, "the cluster's certificate authority has no root yet")
+			return nil, failure.New(failure.Unavailable, "the cluster CA has no root certificate yet")
 		case <-ctx.Done():
 			return nil, ctx.Err()
 		}
@@ -293,7 +293,8 @@ func (s *Store) issueLeaf(ctx context.Context, k key, r *rootsWatch) (*Leaf, err
 	now := time.Now()
 	leaf.createdAt = now
 	if !leaf.isUnexpired(now) {
-		return nil, failure.Newf(failure.Unavailable, "the servers signed a certificate that ended at %s: compare the clocks of this node and of the servers", leaf.ValidBefore.Format(time.RFC3339))
+		return nil, failure.Newf(failure.Unavailable, "the servers issued a certificate that already expired at %s; check "+
+			"that this node's clock is in sync with the servers", leaf.ValidBefore.Format(time.RFC3339))
 	}
 	leaf.renewAt = now.Add(jitteredRenewalAge(leaf.ValidBefore.Sub(now)))
 	return leaf, nil

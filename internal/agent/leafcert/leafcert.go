@@ -98,7 +98,7 @@ func (s *Store) Run(ctx context.Context, ready func()) error {
 	return nil
 }
 
-var errStopped = failure.New(failure.Unavailable, "the agent is starting or stopping")
+var errStopped = failure.New(failure.Unavailable, "the agent is starting up or shutting down")
 
 // Roots are the cluster's CA roots.
 type Roots struct {
@@ -221,7 +221,7 @@ func (s *Store) watchRoots(ctx context.Context, r *rootsWatch) {
 		if err != nil {
 			state = r.state.Get()
 			if state.err == nil {
-				s.cfg.Logger.Warn("cannot query the roots of the certificate authority; will retry", logging.KeyError, err)
+				s.cfg.Logger.Warn("failed to fetch CA roots, will retry", logging.KeyError, err)
 				state.failingSince = time.Now()
 			}
 			state.err = err

@@ -492,7 +492,7 @@ func TestUnreachableServers(t *testing.T) {
 		if _, fresh, err := w.store.Roots(t.Context(), 0, 0); err != nil || !fresh.Hit || fresh.Age < 70*time.Hour {
 			t.Errorf("roots of %v ago, %v", fresh.Age, err)
 		}
-		if !strings.Contains(w.log.String(), "cannot renew a certificate; will retry") {
+		if !strings.Contains(w.log.String(), "failed to renew leaf certificate, will retry") {
 			t.Error("nothing is logged")
 		}
 		time.Sleep(2 * time.Hour)

@@ -258,7 +258,7 @@ func (a *localAliases) computeAliasStatus(id string, aliases map[string]checks.A
 		}
 		state.Name = c.row.Name
 		if c.row.ServiceID == "" && !readsNode { // its status is part of the service's health
-			state.Name, state.Output = "node check", "the token of this alias needs node:read to show its output"
+			state.Name, state.Output = "node check", "output hidden: the alias check's token lacks node:read"
 		}
 		seen = append(seen, state)
 	}

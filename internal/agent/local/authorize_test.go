@@ -135,7 +135,7 @@ func TestSidecarAliasOutlivesItsTokenAndHidesNodeChecks(t *testing.T) {
 		tokens.set(nil, failure.New(failure.PermissionDenied, "ACL not found"))
 		time.Sleep(31 * time.Second)
 		expectOutput(t, s, id, "without node:read",
-			`critical: Aliased check "node check" failing: the token of this alias needs node:read to show its output`)
+			`critical: Aliased check "node check" failing: output hidden: the alias check's token lacks node:read`)
 		must(t, s.DeregisterCheck("disk", nil))
 		expectOutput(t, s, id, "without a token", "passing: No checks found.")
 	})

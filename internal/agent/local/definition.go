@@ -197,7 +197,7 @@ const maxViolations = 20
 // Error implements error.
 func (v Violations) Error() string {
 	if len(v) > maxViolations {
-		return failure.FormatErrorList(v[:maxViolations]...) + fmt.Sprintf("%d more are not shown", len(v)-maxViolations)
+		return failure.FormatErrorList(v[:maxViolations]...) + fmt.Sprintf("%d more not shown", len(v)-maxViolations)
 	}
 	return failure.FormatErrorList(v...)
 }
@@ -207,10 +207,10 @@ func (d *ServiceDefinition) basicViolations() (violations Violations) {
 		broken bool
 		text   string
 	}{
-		{strings.EqualFold(d.ID, api.ConsulService), fmt.Sprintf("the service id %q is reserved for the servers", api.ConsulService)},
-		{strings.Contains(d.ID, "\x00"), "the service id contains a NUL character"},
-		{d.SocketPath != "" && (d.Address != "" || d.Port != 0), "SocketPath is set, but Address or Port is, too"},
-		{d.Port < 0 || d.Port > 65535, fmt.Sprintf("Port %d is not between 0 and 65535", d.Port)},
+		{strings.EqualFold(d.ID, api.ConsulService), fmt.Sprintf("service ID %q is reserved for the servers", api.ConsulService)},
+		{strings.Contains(d.ID, "\x00"), "service ID must not contain a NUL character"},
+		{d.SocketPath != "" && (d.Address != "" || d.Port != 0), "SocketPath cannot be combined with Address or Port"},
+		{d.Port < 0 || d.Port > 65535, fmt.Sprintf("Port %d is out of range (0 to 65535)", d.Port)},
 		{d.Namespace != "" && d.Namespace != "default", "Namespaces are a Consul Enterprise feature"},
 		{d.Partition != "" && d.Partition != "default", "Partitions are a Consul Enterprise feature"},
 		{!IsKnownKind(d.Kind), fmt.Sprintf("unknown Kind %q", d.Kind)},
@@ -296,13 +296,13 @@ func (d *ServiceDefinition) validateChecks() error {
 			return fmt.Errorf("Invalid check: %w", err) //nolint:staticcheck // Consul's text
 		}
 		if c.AliasNode == "" && c.AliasService == d.ID {
-			return fmt.Errorf("Invalid check: an alias of the service %q itself has no effect", d.ID) //nolint:staticcheck // Consul's text
+			return fmt.Errorf("Invalid check: service %q cannot have an alias check that points to itself", d.ID) //nolint:staticcheck // Consul's text
 		}
 		if c.ServiceID != "" && c.ServiceID != d.ID {
-			return fmt.Errorf("Invalid check: it belongs to the service %q, not to %q", c.ServiceID, d.ID) //nolint:staticcheck // Consul's text
+			return fmt.Errorf("Invalid check: ServiceID %q does not match the service being registered (%q)", c.ServiceID, d.ID) //nolint:staticcheck // Consul's text
 		}
 		if id := c.EffectiveID(); id != "" && seen[id] {
-			return fmt.Errorf("Invalid check: the id %q is used twice", id) //nolint:staticcheck // Consul's text
+			return fmt.Errorf("Invalid check: duplicate check ID %q", id) //nolint:staticcheck // Consul's text
 		}
 		if isReservedCheckID(c.EffectiveID()) {
 			return errReservedCheck(c.EffectiveID())
@@ -331,11 +331,11 @@ var dnsLabelPattern = lazyregexp.New(`^[A-Za-z0-9-]{1,63}$`)
 // registered anyway.
 func (d *ServiceDefinition) InvalidDNSLabel() string {
 	if !dnsLabelPattern().MatchString(d.Name) {
-		return "the name " + d.Name
+		return "name " + d.Name
 	}
 	for _, t := range d.Tags {
 		if !dnsLabelPattern().MatchString(t) {
-			return "the tag " + t
+			return "tag " + t
 		}
 	}
 	return ""
@@ -391,7 +391,7 @@ func ValidateCheck(d *checks.Definition) error {
 	case err != nil:
 		return failure.Newf(failure.BadRequest, "Invalid check: %w", err)
 	case d.AliasNode == "" && d.AliasService != "" && d.AliasService == d.ServiceID:
-		return failure.Newf(failure.BadRequest, "Invalid check: an alias of the service %q itself has no effect", d.ServiceID)
+		return failure.Newf(failure.BadRequest, "Invalid check: service %q cannot have an alias check that points to itself", d.ServiceID)
 	case d.Namespace != "" && d.Namespace != "default", d.Partition != "" && d.Partition != "default":
 		return failure.New(failure.BadRequest, "Invalid check: Namespaces and Partitions are a Consul Enterprise feature")
 	}
@@ -402,7 +402,7 @@ func ValidateCheck(d *checks.Definition) error {
 		d.ID = d.Name
 	}
 	if strings.Contains(d.ID, "\x00") {
-		return failure.New(failure.BadRequest, "Invalid check: the id contains a NUL character")
+		return failure.New(failure.BadRequest, "Invalid check: ID must not contain a NUL character")
 	}
 	if isReservedCheckID(d.ID) {
 		return errReservedCheck(d.ID)
@@ -411,5 +411,5 @@ func ValidateCheck(d *checks.Definition) error {
 }
 
 func errReservedCheck(id string) error {
-	return failure.Newf(failure.BadRequest, "Invalid check: the id %q is reserved", id)
+	return failure.Newf(failure.BadRequest, "Invalid check: ID %q is reserved", id)
 }

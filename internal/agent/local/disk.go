@@ -130,7 +130,7 @@ func (d *diskStore) close() error {
 func encodeRecord(keyPrefix, id string, v any) (journal.Record, error) {
 	b, err := json.Marshal(v)
 	if err != nil {
-		return journal.Record{}, fmt.Errorf("keep %s: %w", id, err)
+		return journal.Record{}, fmt.Errorf("persist %s: %w", id, err)
 	}
 	return journal.Record{Key: keyPrefix + id, Value: b}, nil
 }

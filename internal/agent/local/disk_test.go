@@ -75,7 +75,7 @@ func TestLegacyFilesAreMigrated(t *testing.T) {
 		if items := s.Pending(); len(items) != 1 || items[0].Token != "s" || items[0].Service.Port != 80 || items[0].Service.TaggedAddresses["lan_ipv4"].Port != 80 || items[0].Checks[0].Output != "fine" {
 			t.Errorf("%s start: to tell: %+v", time, items)
 		}
-		if moved := strings.Contains(log, "moved from files"); moved != (time == "first") || !strings.Contains(log, violations) {
+		if moved := strings.Contains(log, "migrated legacy registration files"); moved != (time == "first") || !strings.Contains(log, violations) {
 			t.Errorf("%s start logged %s", time, log)
 		}
 		must(t, s.Close())
@@ -194,7 +194,7 @@ func TestCorruptFile(t *testing.T) {
 	if serviceIDs(s) != "a c" {
 		t.Errorf("services %s, want a c", serviceIDs(s))
 	}
-	for _, want := range []string{"level=ERROR", path, "at offset ", "register again"} {
+	for _, want := range []string{"level=ERROR", path, "at offset ", "Re-register the missing ones"} {
 		if !strings.Contains(log, want) {
 			t.Errorf("logged %q, without %q", log, want)
 		}
@@ -229,7 +229,7 @@ func TestUnreadableRegistrations(t *testing.T) {
 	if got, want := serviceIDs(s)+" "+checkStatuses(s), "web of web=critical"; got != want {
 		t.Errorf("registered %q, want %q", got, want)
 	}
-	if n := strings.Count(log, "cannot be read"); n != 3 {
+	if n := strings.Count(log, "skipping unreadable"); n != 3 {
 		t.Errorf("logged %d unreadable registrations, want newer, broken, and the status of web's check: %s", n, log)
 	}
 	must(t, s.Close())

@@ -45,7 +45,8 @@ func (e *exposedPorts) assignPort(c *checkState) {
 	}
 	port := cmp.Or(c.row.ExposedPort, e.lowestFreePort())
 	if port == 0 {
-		e.log.Warn("a check connects to its service directly instead of through the proxy: no port from ports.expose_min_port to ports.expose_max_port is free",
+		e.log.Warn("no free port between ports.expose_min_port and ports.expose_max_port; the check will bypass the proxy and "+
+			"connect to the service directly",
 			logging.KeyCheck, c.row.CheckID, logging.KeyService, c.row.ServiceID)
 		return
 	}

@@ -48,7 +48,7 @@ func (d *diskStore) openJournal() (map[string][]byte, error) {
 	d.file = file
 	d.logCorruption(found)
 	if err := d.migrateLegacyFiles(found.Values); err != nil {
-		return nil, errors.Join(fmt.Errorf("move registrations from files of their own: %w", err), file.Close())
+		return nil, errors.Join(fmt.Errorf("migrate legacy registration files: %w", err), file.Close())
 	}
 	return found.Values, nil
 }
@@ -57,11 +57,13 @@ func (d *diskStore) journalPath() string { return filepath.Join(d.dir, registrat
 
 func (d *diskStore) logCorruption(found *journal.OpenResult) {
 	if found.TruncatedBytes > 0 {
-		d.log.Warn("the last registrations were not written completely when the agent or its machine stopped, and were not acknowledged; all others are restored",
+		d.log.Warn("discarded unacknowledged registrations that were only partially written when the agent or host stopped; "+
+			"all other registrations were restored",
 			logging.KeyFile, d.journalPath(), "offset", found.TruncatedAt, "bytes", found.TruncatedBytes)
 	}
 	for _, corruption := range found.Corruption {
-		d.log.Error("registrations are lost because their file is damaged; the readable ones are restored, and the file is renamed: register again those that are missing, and check the disk",
+		d.log.Error("registrations file is corrupt and was renamed; only the readable registrations were restored. "+
+			"Re-register the missing ones and check the disk",
 			logging.KeyFile, found.CorruptPath, logging.KeyError, corruption)
 	}
 }
@@ -118,11 +120,11 @@ func (l *loader) loadCheck(id string) bool {
 		return l.values[keyService+k.Check.ServiceID] != nil // another version may be able to decode the service
 	}
 	if k.ChkType != nil && k.ChkType.RunsScript() && !l.registry.cfg.AllowScripts {
-		l.disk.log.Warn("a stored check is skipped: it runs a program, which is no longer allowed", logging.KeyCheck, id)
+		l.disk.log.Warn("skipping persisted script check because script checks are disabled", logging.KeyCheck, id)
 		return true
 	}
 	if k.ChkType != nil && isReservedCheckID(id) { // earlier versions accepted it in a service definition
-		l.disk.log.Warn("a stored check is deleted: its ID is reserved", logging.KeyCheck, id)
+		l.disk.log.Warn("deleting persisted check because its ID is reserved", logging.KeyCheck, id)
 		return false
 	}
 	k.Check.Node = l.registry.cfg.Node.Name
@@ -165,5 +167,5 @@ func (l *loader) restoreTTLResult(c *checkState) {
 
 // logUnreadable logs a registration that cannot be decoded. logAttr is the log attribute of id.
 func (l *loader) logUnreadable(logAttr, id string, err error) {
-	l.disk.log.Warn("a stored registration cannot be read and is skipped", logging.KeyFile, l.disk.journalPath(), logAttr, id, logging.KeyError, err)
+	l.disk.log.Warn("skipping unreadable persisted registration", logging.KeyFile, l.disk.journalPath(), logAttr, id, logging.KeyError, err)
 }

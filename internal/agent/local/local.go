@@ -219,9 +219,9 @@ func (s *State) Run(ctx context.Context, ready func()) error {
 			return nil
 		}
 		for id, check := range s.registry.servicesToReap(time.Now()) {
-			s.log.Info("deregistering a service that was critical for too long", logging.KeyService, id, logging.KeyCheck, check)
+			s.log.Info("deregistering service that has been critical for too long", logging.KeyService, id, logging.KeyCheck, check)
 			if err := s.DeregisterService(id, nil); err != nil {
-				s.log.Warn("a critical service could not be deregistered", logging.KeyService, id, logging.KeyError, err)
+				s.log.Warn("failed to deregister critical service", logging.KeyService, id, logging.KeyError, err)
 			}
 		}
 	}
@@ -271,7 +271,7 @@ func (s *storage) saveTTLResult(id string, changed bool) {
 	}
 	s.writeMu.Unlock()
 	if err != nil {
-		s.log.Warn("cannot write the result of a check to disk", logging.KeyCheck, id, logging.KeyError, err)
+		s.log.Warn("failed to persist check result", logging.KeyCheck, id, logging.KeyError, err)
 		return
 	}
 	s.disk.file.Compact()

@@ -36,7 +36,7 @@ func (d *diskStore) migrateLegacyFiles(values map[string][]byte) error {
 		err := d.forEachLegacyFile(kind.dir, func(path string, b []byte) {
 			id, err := kind.id(b)
 			if err != nil || id == "" {
-				d.log.Warn("a stored registration cannot be read and is skipped", logging.KeyFile, path, logging.KeyError, err)
+				d.log.Warn("skipping unreadable persisted registration", logging.KeyFile, path, logging.KeyError, err)
 				return
 			}
 			records, moved = append(records, journal.Record{Key: kind.key + id, Value: b}), append(moved, path)
@@ -63,7 +63,7 @@ func (d *diskStore) migrateLegacyFiles(values map[string][]byte) error {
 		_ = os.Remove(filepath.Join(d.dir, filepath.FromSlash(dir)))
 	}
 	if len(moved) > 0 {
-		d.log.Info("registrations were moved from files of earlier versions into one file", logging.KeyFile, d.journalPath(), "registrations", len(moved))
+		d.log.Info("migrated legacy registration files into a single file", logging.KeyFile, d.journalPath(), "registrations", len(moved))
 	}
 	return nil
 }

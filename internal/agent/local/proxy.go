@@ -133,7 +133,7 @@ func (d *ServiceDefinition) meshViolations() (violations Violations) {
 		violations = append(violations, "A SidecarService cannot specify an ID as this is managed by the agent")
 	}
 	if strings.HasSuffix(sidecar.Kind, "-gateway") {
-		violations = append(violations, fmt.Sprintf("A SidecarService is a %s, and cannot have the Kind %q", api.KindConnectProxy, sidecar.Kind))
+		violations = append(violations, fmt.Sprintf("A SidecarService must be a %s and cannot have Kind %q", api.KindConnectProxy, sidecar.Kind))
 	}
 	if sidecar.Connect != nil && sidecar.Connect.SidecarService != nil {
 		violations = append(violations, "A SidecarService cannot have a nested SidecarService")

@@ -32,7 +32,7 @@ func (s *State) RegisterService(d *ServiceDefinition, source Source, replaceChec
 		return err
 	}
 	if what := d.InvalidDNSLabel(); what != "" && reg.isNew {
-		s.log.Warn("a service cannot be found by DNS: "+what+" is not a valid DNS label", logging.KeyService, d.ID)
+		s.log.Warn("service will not be discoverable via DNS: "+what+" is not a valid DNS label", logging.KeyService, d.ID)
 	}
 	return s.disk.fsyncUpTo(mark, onApplied)
 }
@@ -244,7 +244,7 @@ func (s *State) ValidateDefinitions(services []*ServiceDefinition, checkDefs []*
 			return fmt.Errorf("service %q: %w", d.Name, err)
 		}
 		if known[d.ID] {
-			return fmt.Errorf("service id %q is defined twice", d.ID)
+			return fmt.Errorf("service ID %q is defined twice", d.ID)
 		}
 		known[d.ID] = true
 	}

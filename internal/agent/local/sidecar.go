@@ -98,12 +98,13 @@ func (s *State) planSidecar(d *ServiceDefinition, source Source) (*registration,
 	case other == "":
 	case source == FromFile:
 		// An agent must be able to start with Consul's files, and Consul does not detect this conflict.
-		s.log.Warn("two sidecars have the same port: one of them will not be able to listen", logging.KeyService, d.ID, "other", other, "port", port)
+		s.log.Warn("two sidecar proxies use the same port; one of them will fail to listen", logging.KeyService, d.ID, "other", other, "port", port)
 	case s.requirePermission(authz.Service, s.registry.services[other].row.Service, authz.Read) != nil:
-		return nil, failure.Newf(failure.Conflict, "the sidecar %q cannot use port %d, because another sidecar has it: "+
-			"choose another port, or leave it out so that the agent selects one", d.ID, port)
+		return nil, failure.Newf(failure.Conflict, "sidecar %q cannot use port %d because another sidecar already uses it; "+
+			"choose a different port, or omit the port to have one assigned", d.ID, port)
 	default:
-		return nil, failure.Newf(failure.Conflict, "the sidecar %q cannot use port %d, because %q has it: choose another port, leave it out so that the agent selects one, or deregister %q",
+		return nil, failure.Newf(failure.Conflict, "sidecar %q cannot use port %d because %q already uses it; choose a "+
+			"different port, omit the port to have one assigned, or deregister %q",
 			d.ID, port, other, strings.TrimSuffix(other, sidecarSuffix))
 	}
 	return reg, nil

@@ -70,7 +70,7 @@ func TestSidecarPorts(t *testing.T) {
 	must(t, s.DeregisterService("e", nil))
 	before := servicePorts(s)
 	must(t, s.Reload([]*local.ServiceDefinition{mustParseService(t, same)}, nil))
-	if want := "two sidecars have the same port"; !strings.Contains(log.String(), want) {
+	if want := "two sidecar proxies use the same port"; !strings.Contains(log.String(), want) {
 		t.Errorf("log %q, want %q", log.String(), want)
 	}
 	must(t, s.Close())

@@ -211,7 +211,8 @@ func (s *State) Compare(catalog *Remote) {
 		s.logRemoved(removed)
 		// No fsync: a registration that returns after a power failure is deregistered again.
 		if _, err := s.disk.appendRecords(r.deletionRecords(removed)); err != nil {
-			s.log.Warn("cannot write a removal to disk: a registration that was removed from the catalog may return when this agent restarts", logging.KeyError, err)
+			s.log.Warn("failed to persist deregistration; a service or check that was removed from the catalog may reappear "+
+				"when this agent restarts", logging.KeyError, err)
 		}
 		r.dropSelection(removed)
 	}
@@ -220,10 +221,10 @@ func (s *State) Compare(catalog *Remote) {
 
 func (s *storage) logRemoved(removed selection) {
 	for _, id := range removed.services {
-		s.log.Info("deregistering a service that was removed from the catalog", logging.KeyService, id)
+		s.log.Info("deregistering service that was removed from the catalog", logging.KeyService, id)
 	}
 	for _, id := range removed.checks {
-		s.log.Info("deregistering a check that was removed from the catalog", logging.KeyCheck, id)
+		s.log.Info("deregistering check that was removed from the catalog", logging.KeyCheck, id)
 	}
 }
 

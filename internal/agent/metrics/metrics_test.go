@@ -145,7 +145,7 @@ func TestCounter(t *testing.T) {
 	if c.Total() != 5.5 {
 		t.Errorf("total %v, want 5.5", c.Total())
 	}
-	want := "# HELP consul_rpc_request Requests received by this server.\n# TYPE consul_rpc_request counter\nconsul_rpc_request 5.5\n"
+	want := "# HELP consul_rpc_request Number of RPC requests received by this server.\n# TYPE consul_rpc_request counter\nconsul_rpc_request 5.5\n"
 	if got := exportLinesFor(m, "consul_rpc_request "); got != want {
 		t.Errorf("got %q, want %q", got, want)
 	}

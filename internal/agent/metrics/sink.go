@@ -51,9 +51,9 @@ func (s *sinkSender) sendAndLogFailure(ctx context.Context, snap *Snapshot) {
 	err := s.dialAndWriteSnapshot(ctx, snap)
 	if s.log != nil && (err != nil) != s.failing {
 		if err != nil {
-			s.log.Warn("could not send metrics; will retry at every interval", "protocol", string(s.Protocol), "address", s.Address, "error", err)
+			s.log.Warn("failed to send metrics, will retry at the next interval", "protocol", string(s.Protocol), "address", s.Address, "error", err)
 		} else {
-			s.log.Info("sending metrics again", "protocol", string(s.Protocol), "address", s.Address)
+			s.log.Info("resumed sending metrics", "protocol", string(s.Protocol), "address", s.Address)
 		}
 	}
 	s.failing = err != nil

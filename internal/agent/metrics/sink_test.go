@@ -119,7 +119,7 @@ func TestSenderSplitsAndRetries(t *testing.T) {
 	s.sendAndLogFailure(t.Context(), snap)
 	s.Address = server.LocalAddr().String()
 	s.sendAndLogFailure(t.Context(), snap)
-	if bad, good := strings.Count(logged.String(), "could not send metrics"), strings.Count(logged.String(), "sending metrics again\""); bad != 1 || good != 1 {
+	if bad, good := strings.Count(logged.String(), "failed to send metrics"), strings.Count(logged.String(), "resumed sending metrics\""); bad != 1 || good != 1 {
 		t.Errorf("logged %q, want one warning and one message about the end of the failure", logged.String())
 	}
 }

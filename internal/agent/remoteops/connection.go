@@ -25,7 +25,7 @@ func nodeIdentity(m gossip.Member) rpc.Node {
 	return rpc.Node{Name: strings.ToLower(m.Name), ID: m.Tags["id"], Addr: net.JoinHostPort(m.Addr, strconv.Itoa(int(m.Port)))}
 }
 
-// Run accepts agent connections on a server, or keeps a connection to a server on a client agent with remote_acts,
+// Run accepts agent connections on a server, or keeps a connection to a server on a client agent with remote_operations,
 // until ctx is done.
 func (a *API) Run(ctx context.Context, ready func()) error {
 	ready()
@@ -63,9 +63,9 @@ func (a *API) maintainServerConn(ctx context.Context) {
 			retry.Reset()
 		}
 		if _, rejected := errors.AsType[*rpc.RejectedError](err); rejected {
-			warnings.Do(func() { a.cfg.Logger.Warn("a server refused the connection for remote_acts", logging.KeyError, err) })
+			warnings.Do(func() { a.cfg.Logger.Warn("server rejected the remote operations connection", logging.KeyError, err) })
 		}
-		a.cfg.Logger.Debug("no connection for remote_acts", logging.KeyError, err)
+		a.cfg.Logger.Debug("remote operations connection is down", logging.KeyError, err)
 		backoff.Sleep(ctx, retry.Next())
 	}
 }

@@ -4,11 +4,11 @@
 //	origin agent > server > server with the target's connection > target agent
 //
 // Only a node's agent can perform these operations, and its HTTP API is usually not reachable from other hosts. With
-// remote_acts, a client agent therefore keeps a connection to one server, and serves requests over it. A server without
+// remote_operations, a client agent therefore keeps a connection to one server, and serves requests over it. A server without
 // a connection from the target agent forwards the request to the other servers. A request takes only the hops that it
 // needs; each uses the same streaming RPC. Invariants:
 //
-//   - An agent without remote_acts rejects all requests from other agents.
+//   - An agent without remote_operations rejects all requests from other agents.
 //   - A [Request] names an operation, never an HTTP API path, so that no other route can be reached.
 //   - The target agent checks permissions, but never gets the token: a credential for this one request
 //     is sent in its place (package delegation).

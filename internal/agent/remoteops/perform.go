@@ -21,16 +21,16 @@ func (a *API) serveRemoteRequest(ctx context.Context, req *Request, send func(*R
 	}
 	slots, kind := a.requestSlots, "requests"
 	if req.Operation == opMonitor {
-		slots, kind = a.logReaderSlots, "readers of its log"
+		slots, kind = a.logReaderSlots, "log streams"
 	}
 	select {
 	case slots <- struct{}{}:
 		defer func() { <-slots }()
 	default:
-		return failure.Newf(failure.RateLimited, "node %s already answers %d %s through other agents", a.cfg.NodeName, maxRunning, kind)
+		return failure.Newf(failure.RateLimited, "node %s is already serving the maximum of %d remote %s", a.cfg.NodeName, maxRunning, kind)
 	}
 	if !req.Check {
-		a.cfg.Logger.Info("request of another agent", "act", req.Operation, "agent", req.Agent, logging.KeyRemote, req.Client)
+		a.cfg.Logger.Info("received remote operation", "operation", req.Operation, "agent", req.Agent, logging.KeyRemote, req.Client)
 	}
 	return a.performLocally(ctx, req, send)
 }
@@ -40,7 +40,7 @@ func (a *API) performLocally(ctx context.Context, req *Request, send func(*Respo
 		return err
 	}
 	if req.Operation != opMaintenance && req.Operation != opMonitor {
-		return failure.Newf(failure.Unsupported, "this version of the agent does not know the act %q", req.Operation)
+		return failure.Newf(failure.Unsupported, "this agent version does not support the remote operation %q", req.Operation)
 	}
 	method, path, query := req.equivalentHTTPRequest()
 	var err error

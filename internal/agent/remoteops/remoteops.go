@@ -42,7 +42,7 @@ type Credentials interface {
 // Config contains the dependencies of an API. All are required, except for those of the other role.
 type Config struct {
 	NodeName, Datacenter string
-	// Allowed is this agent's remote_acts setting.
+	// Allowed is this agent's remote_operations setting.
 	Allowed bool
 	Gossip  Gossip
 	// LocalAPI is the HTTP API of this agent.
@@ -103,7 +103,7 @@ func (a *API) handleSetMaintenance(ctx context.Context, r *httpapi.Request) (*ht
 	}
 	req.Reason, req.Service = r.Query.Get("reason"), r.Query.Get("service")
 	if len(req.Reason) > maxReasonBytes {
-		return nil, failure.Newf(failure.BadRequest, "the reason has %d bytes; at most %d are allowed", len(req.Reason), maxReasonBytes)
+		return nil, failure.Newf(failure.BadRequest, "reason is too long: %d bytes, the limit is %d", len(req.Reason), maxReasonBytes)
 	}
 	if r.Has("service") && req.Service == "" {
 		return nil, failure.New(failure.BadRequest, "Missing service ID")
@@ -133,7 +133,7 @@ func (a *API) handleStreamNodeLog(ctx context.Context, r *httpapi.Request) (*htt
 			return err
 		})
 		if err != nil && ctx.Err() == nil {
-			a.cfg.Logger.Info("the log stream of another agent ended", logging.KeyNode, req.Node, logging.KeyError, err)
+			a.cfg.Logger.Info("remote log stream closed", logging.KeyNode, req.Node, logging.KeyError, err)
 		}
 		return nil
 	}}, nil
@@ -141,7 +141,7 @@ func (a *API) handleStreamNodeLog(ctx context.Context, r *httpapi.Request) (*htt
 
 func (a *API) newRequest(r *httpapi.Request, op string) (*Request, error) {
 	if dc := r.Options.Datacenter; dc != "" && !strings.EqualFold(dc, a.cfg.Datacenter) {
-		return nil, failure.Newf(failure.BadRequest, "nodes of datacenter %q can only be reached through an agent of that datacenter", dc)
+		return nil, failure.Newf(failure.BadRequest, "nodes in datacenter %q can only be reached through an agent in that datacenter", dc)
 	}
 	return &Request{Operation: op, Node: r.PathValue("node"), Token: r.Options.Token, Agent: a.cfg.NodeName, Client: r.RemoteAddr}, nil
 }
@@ -154,10 +154,11 @@ const (
 )
 
 // errNotConnected means that the target agent has no connection to the queried servers.
-var errNotConnected = errors.New("its agent has no connection to a server; with mTLS, its certificate must name the node (ctl init -renew)")
+var errNotConnected = errors.New("its agent is not connected to a server; with mTLS, the agent's certificate must include the " +
+	"node name (run `ctl init -renew`)")
 
 // errOldAgent means that the target agent mistook a credential for an unknown token.
-var errOldAgent = errors.New("has an older version, which needs the token itself: use its agent directly")
+var errOldAgent = errors.New("runs an older version that does not accept delegated credentials; connect to its agent directly")
 
 // performOnNode performs req on its target node and calls receive with each response chunk.
 func (a *API) performOnNode(ctx context.Context, req *Request, receive func(*ResponseChunk) error) error {
@@ -182,9 +183,9 @@ func (a *API) performOnNode(ctx context.Context, req *Request, receive func(*Res
 		case err == nil, ctx.Err() != nil, !retryable && !unsupported:
 			return err
 		case unsupported:
-			return failure.Newf(failure.Unsupported, "node %s cannot be reached through the cluster, because a server has an older version: %w", m.Name, err)
+			return failure.Newf(failure.Unsupported, "cannot reach node %s through the cluster because a server runs an older version: %w", m.Name, err)
 		case streamed || time.Now().After(deadline):
-			return failure.Newf(failure.Unavailable, "node %s cannot be reached through the cluster: %w", m.Name, err)
+			return failure.Newf(failure.Unavailable, "cannot reach node %s through the cluster: %w", m.Name, err)
 		}
 	}
 }
@@ -197,7 +198,7 @@ func (a *API) findTargetMember(node string) (gossip.Member, error) {
 		switch {
 		case !strings.EqualFold(m.Name, node):
 		case m.Status != gossip.StatusAlive:
-			return m, failure.Newf(failure.Conflict, "the agent of node %s does not run: its state is %s", m.Name, m.Status)
+			return m, failure.Newf(failure.Conflict, "the agent on node %s is not running (status: %s)", m.Name, m.Status)
 		case !m.AcceptsRemoteOperations():
 			return m, errRemoteOpsDisabled(m.Name)
 		default:
@@ -207,10 +208,10 @@ func (a *API) findTargetMember(node string) (gossip.Member, error) {
 	return gossip.Member{}, failure.Newf(failure.NotFound, "node %q is not a member of datacenter %s", node, a.cfg.Datacenter)
 }
 
-// errRemoteOpsDisabled returns the error for an agent without remote_acts.
+// errRemoteOpsDisabled returns the error for an agent without remote_operations.
 func errRemoteOpsDisabled(node string) error {
 	return failure.Newf(failure.PermissionDenied,
-		`node %s accepts no requests of other agents: set "remote_acts": true in the configuration of its agent and restart it, or use the agent itself`, node)
+		`remote operations are disabled on node %s; set "remote_operations": true in its agent configuration and restart it, or connect to that agent directly`, node)
 }
 
 // forwardWithCredential replaces the token in req by a credential and sends it one hop closer to the member's agent.
@@ -264,7 +265,7 @@ const acceptTimeout = 2 * time.Second
 
 // streamFromAgent sends req to another agent, which must start its response within firstChunkTimeout.
 func streamFromAgent(ctx context.Context, pool *rpc.Pool, addr string, firstChunkTimeout time.Duration, req *Request, receive func(*ResponseChunk) error) error {
-	timeoutErr := failure.Newf(failure.Unavailable, "%s did not answer within %v", addr, firstChunkTimeout)
+	timeoutErr := failure.Newf(failure.Unavailable, "%s did not respond within %v", addr, firstChunkTimeout)
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	timer := time.AfterFunc(firstChunkTimeout, func() { cancel(timeoutErr) })

@@ -261,7 +261,7 @@ func TestTokenNeverReachesAnotherNode(t *testing.T) {
 			}
 		}
 		agents["c2"].denial = failure.TextACLNotFound
-		if _, body := agents["s1"].put(target); !strings.Contains(body, "node c2 has an older version") {
+		if _, body := agents["s1"].put(target); !strings.Contains(body, "node c2 runs an older version") {
 			t.Errorf("a node that does not know credentials: got %q, want its version as the reason", body)
 		}
 	})
@@ -343,21 +343,21 @@ func TestRejectedRequests(t *testing.T) {
 		failed.Status = gossip.StatusFailed
 		c.setMember(failed)
 		agents["c2"].denial = "Permission denied: token lacks permission 'node:write'"
-		const off = ` accepts no requests of other agents: set "remote_acts": true in the configuration of its agent and restart it, or use the agent itself`
+		const off = `; set "remote_operations": true in its agent configuration and restart it, or connect to that agent directly`
 		for _, tt := range []struct {
 			name, target string
 			status       int
 			body         string
 		}{
-			{"a client without remote_acts", "c4/maintenance?enable=true", 403, "node c4" + off},
-			{"a server without remote_acts", "s4/maintenance?enable=true", 403, "node s4" + off},
-			{"a failed agent", "c5/maintenance?enable=true", 409, "the agent of node c5 does not run: its state is failed"},
+			{"a client without remote_operations", "c4/maintenance?enable=true", 403, "remote operations are disabled on node c4" + off},
+			{"a server without remote_operations", "s4/maintenance?enable=true", 403, "remote operations are disabled on node s4" + off},
+			{"a failed agent", "c5/maintenance?enable=true", 409, "the agent on node c5 is not running (status: failed)"},
 			{"no such node", "c6/maintenance?enable=true", 404, `node "c6" is not a member of datacenter dc1`},
 			{"the refusal of the node", "c2/maintenance?enable=true", 403, "Permission denied: token lacks permission 'node:write'"},
 			{"no value", "c1/maintenance", 400, `Invalid value for enable: ""; use enable=true or enable=false`},
 			{"an empty service", "c1/maintenance?enable=true&service=", 400, "Missing service ID"},
-			{"a long reason", "c1/maintenance?enable=true&reason=" + strings.Repeat("x", 5000), 400, "the reason has 5000 bytes; at most 4096 are allowed"},
-			{"another datacenter", "c1/maintenance?enable=true&dc=dc2", 400, `nodes of datacenter "dc2" can only be reached through an agent of that datacenter`},
+			{"a long reason", "c1/maintenance?enable=true&reason=" + strings.Repeat("x", 5000), 400, "reason is too long: 5000 bytes, the limit is 4096"},
+			{"another datacenter", "c1/maintenance?enable=true&dc=dc2", 400, `nodes in datacenter "dc2" can only be reached through an agent in that datacenter`},
 		} {
 			for _, from := range []string{"c1", "s1"} {
 				if status, body := agents[from].put("/v1/ctl/node/" + tt.target); status != tt.status || body != tt.body {
@@ -366,13 +366,13 @@ func TestRejectedRequests(t *testing.T) {
 			}
 		}
 		if status, _ := agents["c4"].enableMaintenance("c4"); status != http.StatusOK || len(agents["c4"].takeRequests()) != 1 {
-			t.Errorf("a node through its own agent: %d, want 200 without remote_acts", status)
+			t.Errorf("a node through its own agent: %d, want 200 without remote_operations", status)
 		}
 		c.setMember(liar) // gossip is wrong: the agent itself rejects the request, too
 		s4 := newMember("s4", "s4-id", agents["s4"].addr, true)
 		c.setMember(s4)
 		if status, body := agents["c1"].enableMaintenance("s4"); status != 403 || body != "node s4"+off {
-			t.Errorf("a server that gossip shows with remote_acts: %d %q, want 403", status, body)
+			t.Errorf("a server that gossip shows with remote_operations: %d %q, want 403", status, body)
 		}
 	})
 }
@@ -426,7 +426,7 @@ func TestLogOfAnotherNode(t *testing.T) {
 		received, dropped := 0, false
 		for line := ""; !strings.Contains(line, "last"); received++ {
 			line = <-lines
-			dropped = dropped || strings.Contains(line, "dropped because this reader is too slow")
+			dropped = dropped || strings.Contains(line, "dropped because the client is reading too slowly")
 		}
 		if received >= many || !dropped {
 			t.Errorf("the slow reader received %d of %d lines, dropped lines reported: %v", received, many, dropped)

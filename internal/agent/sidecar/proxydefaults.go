@@ -158,7 +158,7 @@ func decodeEntryOrLog[T any](k *DefaultsWatcher, d *json.Decoder, into **T, name
 	err := errors.Join(json.Unmarshal(text, &e), json.Unmarshal(text, &value))
 	if err == nil && entry.ExceedsDepth(value, entry.MaxDepth) {
 		// Older versions stored such entries. Servers could not decode a registration that contains one.
-		err = fmt.Errorf("it has more than %d levels of nested objects and lists", entry.MaxDepth)
+		err = fmt.Errorf("objects and lists are nested more than %d levels deep", entry.MaxDepth)
 	}
 	if err == nil {
 		*into = e
@@ -174,7 +174,7 @@ func (k *DefaultsWatcher) logDecodeErrorOnce(name string, services []string, err
 		return
 	}
 	if _, known := k.reported.LoadOrStore(name, true); !known {
-		k.log.Warn("a configuration entry cannot be decoded: proxies are registered without its settings until it is corrected",
+		k.log.Warn("failed to decode config entry; proxies will be registered without its settings until it is fixed",
 			logging.KeyService, strings.Join(services, ", "), "entry", name, logging.KeyError, err)
 	}
 }
@@ -186,13 +186,13 @@ func (k *DefaultsWatcher) applyQueryResult(token string, services []string, entr
 	if err != nil {
 		var statusErr *client.StatusError
 		if !errors.As(err, &statusErr) || statusErr.Status >= 500 {
-			k.log.Debug("cannot read the configuration entries for proxies", logging.KeyError, err)
+			k.log.Debug("failed to read config entries for proxies", logging.KeyError, err)
 			return
 		}
 		if k.state.DefaultsNeeded(true)[token] == nil {
 			return
 		}
-		k.log.Warn("proxies are registered without the settings of configuration entries", logging.KeyError, err)
+		k.log.Warn("registering proxies without the settings from config entries", logging.KeyError, err)
 		entries = nil
 	}
 	k.state.SetDefaults(token, services, entries)

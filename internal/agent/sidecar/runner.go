@@ -88,5 +88,5 @@ func (k *Runner) runProxy(ctx context.Context, id, token string, cache *proxycfg
 	watching.Go(func() { _ = w.Run(ctx) }) // never fails
 	defer watching.Wait()
 	_ = proxy.New(proxy.Config{State: &w.State, RequestService: w.RequestService, OnListenersClosed: onClosed, DrainTimeout: k.drainTimeout, Logger: log}).Run(ctx) // never fails
-	log.Info("stopped a proxy")
+	log.Info("stopped proxy")
 }

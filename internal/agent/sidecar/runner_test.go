@@ -58,7 +58,7 @@ type logWatcher struct {
 
 // Write implements io.Writer.
 func (l *logWatcher) Write(line []byte) (int, error) {
-	if bytes.Contains(line, []byte("the proxy accepts connections")) {
+	if bytes.Contains(line, []byte("proxy is listening")) {
 		l.once.Do(func() { close(l.listening) })
 	}
 	return len(line), nil

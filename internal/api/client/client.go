@@ -138,7 +138,7 @@ func (c *Client) Post(ctx context.Context, path string, o Options, body, out any
 func (c *Client) Do(ctx context.Context, method, path string, o Options, body, out any) (Response, error) {
 	encoded, err := encodeBody(body)
 	if err != nil {
-		return Response{}, fmt.Errorf("encode the body for %s: %w", path, err)
+		return Response{}, fmt.Errorf("encode request body for %s: %w", path, err)
 	}
 	if c.timeout > 0 {
 		var cancel context.CancelFunc

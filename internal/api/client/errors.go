@@ -23,7 +23,7 @@ var agentErrors = ErrorFormat{
 		return failure.Wrap(failure.KindOfResponse(status, header.Get, text), &StatusError{status, text})
 	},
 	Decode: func(_, path string, err error) error {
-		return failure.Newf(failure.Internal, "decode the response of %s: %w", path, err)
+		return failure.Newf(failure.Internal, "decode response from %s: %w", path, err)
 	},
 }
 

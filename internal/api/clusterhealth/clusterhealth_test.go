@@ -74,20 +74,20 @@ func TestReadServices(t *testing.T) {
 		text        string
 		maintenance string
 	}{
-		{"nothing fails", fakeAgent{checks: "[]"}, health.OK, "no check fails", ""},
-		{"no instance left", fakeAgent{checks: "[" + web + "," + db + "]", services: `[{"Name":"web","Critical":1},{"Name":"db","Critical":1,"Passing":2}]`}, health.Critical, "web has no healthy instance, 2 checks fail", ""},
-		{"others are left", fakeAgent{checks: "[" + db + "]", services: `[{"Name":"db","Critical":1,"Warning":1}]`}, health.Warning, "1 check fails", ""},
+		{"nothing fails", fakeAgent{checks: "[]"}, health.OK, "no failing checks", ""},
+		{"no instance left", fakeAgent{checks: "[" + web + "," + db + "]", services: `[{"Name":"web","Critical":1},{"Name":"db","Critical":1,"Passing":2}]`}, health.Critical, "web has no healthy instance, 2 failing checks", ""},
+		{"others are left", fakeAgent{checks: "[" + db + "]", services: `[{"Name":"db","Critical":1,"Warning":1}]`}, health.Warning, "1 failing check", ""},
 		{
 			"a node in maintenance with a failing check", fakeAgent{checks: `[{"Node":"n1","CheckID":"_node_maintenance"},` + web + "]", services: `[{"Name":"web","Critical":1,"Maintenance":1}]`},
-			health.OK, "no check fails", "n1",
+			health.OK, "no failing checks", "n1",
 		},
 		{
 			"a service in maintenance, another one on its node fails",
 			fakeAgent{checks: `[{"Node":"n1","CheckID":"_service_maintenance:web","ServiceID":"web"},` + web + `,{"Node":"n1","CheckID":"db","ServiceID":"db"}]`, services: `[{"Name":"db","Critical":1},{"Name":"web","Critical":1,"Maintenance":1}]`},
-			health.Critical, "db has no healthy instance, 1 check fails", "web on n1",
+			health.Critical, "db has no healthy instance, 1 failing check", "web on n1",
 		},
 		{"the only node of a service has failed", fakeAgent{checks: `[{"Node":"n1","CheckID":"serfHealth"}]`, services: `[{"Name":"a","Critical":1},{"Name":"b","Critical":1}]`}, health.Critical, "2 services have no healthy instance (a, b)", ""},
-		{"an agent that does not count instances", fakeAgent{checks: "[" + web + "]"}, health.Warning, "1 check fails", ""},
+		{"an agent that does not count instances", fakeAgent{checks: "[" + web + "]"}, health.Warning, "1 failing check", ""},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()

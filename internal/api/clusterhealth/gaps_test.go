@@ -43,7 +43,7 @@ func TestReadGaps(t *testing.T) {
 		{"Consul, all is readable", responses{authorize: both, "/v1/catalog/nodes": "200 []", "/v1/catalog/services": "200 {}"}, Scope{}, ""},
 		{"Consul, one service is denied", responses{authorize: both, "/v1/catalog/nodes": "200 []", "/v1/catalog/services": "206 {}"}, Scope{}, lacks + "service:read"},
 		{"Consul, a node of the service is denied", responses{authorize: both, "/v1/health/service/web": "206 []"}, Scope{Service: "web"}, lacks + "node:read"},
-		{"a failed request", responses{"/v1/ctl/visibility": "500 no servers"}, Scope{}, "the data may be incomplete: Unexpected response code: 500 (no servers)"},
+		{"a failed request", responses{"/v1/ctl/visibility": "500 no servers"}, Scope{}, "data may be incomplete: Unexpected response code: 500 (no servers)"},
 		{"a rejected registration", responses{"/v1/ctl/blocked": blocked}, Scope{}, unsynced},
 		{"that of another service", responses{"/v1/ctl/blocked": blocked}, Scope{Service: "db"}, ""},
 		{"that of the node", responses{"/v1/ctl/blocked": blocked, "/v1/agent/self": self}, Scope{Node: "c1"}, unsynced},

@@ -17,7 +17,7 @@ const (
 )
 
 // ReadNameConflicts lists the node names used by two running agents, such as "c1 (10.0.0.7:8301 is a member,
-// 10.0.0.8:8301 was refused)". The queried agent knows only the conflicts that it rejected itself; a Consul agent
+// 10.0.0.8:8301 was rejected)". The queried agent knows only the conflicts that it rejected itself; a Consul agent
 // reports none.
 func ReadNameConflicts(ctx context.Context, agent *client.Client, members []*api.AgentMember) []string {
 	// No member has this name, so that the agent does not probe any.
@@ -29,7 +29,7 @@ func ReadNameConflicts(ctx context.Context, agent *client.Client, members []*api
 	for _, c := range diagnosis.Gossip.NameConflicts {
 		isAlive := slices.ContainsFunc(members, func(m *api.AgentMember) bool { return m.Name == c.Name && m.Status == statusAlive })
 		if isAlive && c.SecondsAgo < rejoinWindowSeconds && (!c.SameNodeID || c.FirstSecondsAgo >= addressChangeSeconds) {
-			list = append(list, fmt.Sprintf("%s (%s is a member, %s was refused)", c.Name, c.Holder, c.Rejected))
+			list = append(list, fmt.Sprintf("%s (%s is a member, %s was rejected)", c.Name, c.Holder, c.Rejected))
 		}
 	}
 	slices.Sort(list)

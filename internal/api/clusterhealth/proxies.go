@@ -33,5 +33,5 @@ func DescribeFailingProxies(ctx context.Context, agent *client.Client, service s
 	if failing == 0 {
 		return ""
 	}
-	return fmt.Sprintf("%d of %d sidecar proxies failing, see `ctl why %s`", failing, len(proxies), service)
+	return fmt.Sprintf("%d of %d sidecar proxies are failing; run `ctl why %s` for details", failing, len(proxies), service)
 }

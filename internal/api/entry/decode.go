@@ -39,7 +39,7 @@ func Parse(body []byte) (Entry, error) {
 		if _, err = d.Token(); errors.Is(err, io.EOF) {
 			err = nil
 		} else {
-			err = errors.New("there is text after the JSON object")
+			err = errors.New("unexpected data after the JSON object")
 		}
 	}
 	var e Entry
@@ -119,7 +119,7 @@ func (d *decoder) decodeValue(path string, src any, dst reflect.Value) {
 		return
 	case []byte:
 		if err := json.Unmarshal(strconv.AppendQuote(nil, fmt.Sprint(src)), dst.Addr().Interface()); err != nil {
-			d.addErrorf("error decoding '%s': it is not base64", path)
+			d.addErrorf("error decoding '%s': not valid base64", path)
 		}
 		return
 	}
@@ -172,7 +172,7 @@ func (d *decoder) decodeStruct(path string, members map[string]any, dst reflect.
 		case ok && given[field] == "":
 			given[field] = key
 		case ok:
-			unknown = append(unknown, fmt.Errorf("invalid config key %q: it is also given as %q", joinFieldPath(path, key), given[field]))
+			unknown = append(unknown, fmt.Errorf("invalid config key %q: duplicate of %q", joinFieldPath(path, key), given[field]))
 		case path != "" || !isResponseOnlyField(normalizeFieldName(key)):
 			unknown = append(unknown, &UnknownKeyError{Path: joinFieldPath(path, key), Known: fields.fieldNames()})
 		}
@@ -280,7 +280,7 @@ func (d *decoder) decodeScalar(path string, src any, dst reflect.Value) {
 	case reflect.Float32:
 		var f float64
 		if f, err = strconv.ParseFloat(text, 32); err == nil && (math.IsNaN(f) || math.IsInf(f, 0)) {
-			err = errors.New("it is not a number")
+			err = errors.New("not a number")
 		}
 		dst.SetFloat(f)
 	default:

@@ -33,7 +33,7 @@ func TestParse(t *testing.T) {
 func TestParseErrors(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct{ name, body, want string }{
-		{"a key in two spellings", `{"Kind":"service-defaults","Name":"a","protocol":"tcp","Protocol":"http"}`, `invalid config key "protocol": it is also given as "Protocol"`},
+		{"a key in two spellings", `{"Kind":"service-defaults","Name":"a","protocol":"tcp","Protocol":"http"}`, `invalid config key "protocol": duplicate of "Protocol"`},
 		{"text after the object", `{"Kind":"service-defaults","Name":"a"} x`, "after the JSON object"},
 		{"a list for an object", `{"Kind":"service-defaults","Name":"a","Expose":[1,2]}`, "'Expose' expected a map, got 'slice'"},
 		{"an object for a text", `{"Kind":"service-defaults","Name":{}}`, "'Name' expected type 'string', got unconvertible type 'map[string]interface {}'"},

@@ -19,13 +19,13 @@ func CheckEnforced(e Entry) error {
 	case *APIGateway:
 		for i := range e.Listeners {
 			if e.Listeners[i].RequiresJWT() {
-				return fmt.Errorf("the JWT policy of Listeners[%d] %s", i, textGatewayJWT)
+				return fmt.Errorf("the JWT policy in Listeners[%d] %s", i, textGatewayJWT)
 			}
 		}
 	case *HTTPRoute:
 		for i := range e.Rules {
 			if e.Rules[i].RequiresJWT() {
-				return fmt.Errorf("the JWT filter of Rules[%d] %s", i, textGatewayJWT)
+				return fmt.Errorf("the JWT filter in Rules[%d] %s", i, textGatewayJWT)
 			}
 		}
 	case *JWTProvider:
@@ -36,8 +36,8 @@ func CheckEnforced(e Entry) error {
 	return nil
 }
 
-const textGatewayJWT = "cannot be enforced, because API gateways do not verify JWTs: " +
-	"remove it, and require the token in the intentions of the service"
+const textGatewayJWT = "cannot be enforced because API gateways do not verify JWTs; remove it and require the JWT in the " +
+	"service's intentions instead"
 
 // CheckExtensionsEnforced fails for the first required extension, because no extension is applied.
 func CheckExtensionsEnforced(all []EnvoyExtension) error {
@@ -45,8 +45,8 @@ func CheckExtensionsEnforced(all []EnvoyExtension) error {
 	if i < 0 {
 		return nil
 	}
-	return fmt.Errorf("invalid EnvoyExtensions: %.100q is Required, but ctl does not apply Envoy extensions: "+
-		"remove it, or set Required to false to run the proxy without it", all[i].Name)
+	return fmt.Errorf("invalid EnvoyExtensions: %.100q is marked Required, but ctl does not apply Envoy extensions; remove "+
+		"it, or set Required to false to run the proxy without it", all[i].Name)
 }
 
 // ProxyType returns the kind of the proxies that the extension is for, or "" if its arguments name none.
@@ -76,7 +76,7 @@ func (r *RemoteJWKS) CheckEnforced() error {
 	if r.JWKSCluster == nil || r.JWKSCluster.TLSCertificates == nil || strings.HasPrefix(strings.ToLower(r.URI), "https:") {
 		return nil
 	}
-	return fmt.Errorf("JWKSCluster.TLSCertificates cannot verify the URI %.200q: use https, or remove TLSCertificates", r.URI)
+	return fmt.Errorf("JWKSCluster.TLSCertificates is set, but URI %.200q does not use TLS; use an https URI or remove TLSCertificates", r.URI)
 }
 
 // UsesSDS reports whether the certificate of a listener, or of one of its services, comes from an SDS server. Such a
@@ -105,35 +105,35 @@ func ineffectiveSettingWarnings(e Entry) (list []string) {
 	case *ProxyDefaults:
 		extensions = e.EnvoyExtensions
 		if e.AccessLogs.Enabled {
-			warn("AccessLogs has no effect: proxies write no access logs")
+			warn("AccessLogs has no effect: proxy access logs are not supported")
 		}
 	case *IngressGateway:
 		for i := range e.Listeners {
 			l := &e.Listeners[i]
 			enabled := e.TLS.Enabled || l.TLS != nil && l.TLS.Enabled
 			if e.UsesSDS(l.Port) {
-				warn("port %d stays closed: certificates from SDS are not supported", l.Port)
+				warn("port %d will not be opened: SDS certificates are not supported", l.Port)
 			} else if !enabled && (e.TLS.hasMinVersionOrCiphers() || l.TLS.hasMinVersionOrCiphers()) {
-				warn("port %d does not use TLS, although it has TLS settings: set TLS.Enabled", l.Port)
+				warn("port %d has TLS settings but does not use TLS; set TLS.Enabled to enable it", l.Port)
 			}
 		}
 	case *APIGateway:
 		for i := range e.Listeners {
 			t := &e.Listeners[i].TLS
 			if len(t.Certificates) == 0 && (t.MinVersion != "" || len(t.CipherSuites) > 0) {
-				warn("port %d does not use TLS, although it has TLS settings: set TLS.Certificates", e.Listeners[i].Port)
+				warn("port %d has TLS settings but does not use TLS; set TLS.Certificates to enable it", e.Listeners[i].Port)
 			}
 		}
 	case *TerminatingGateway:
 		for _, s := range e.Services {
 			if s.SNI != "" && s.CAFile == "" {
-				warn("connections to %s do not use TLS, although SNI is set: set CAFile", s.Name)
+				warn("connections to %s do not use TLS even though SNI is set; set CAFile to enable TLS", s.Name)
 			}
 		}
 	}
 	for _, x := range extensions {
 		if !x.Required {
-			warn("the Envoy extension %s has no effect: ctl does not apply Envoy extensions", x.Name)
+			warn("Envoy extension %s has no effect: ctl does not apply Envoy extensions", x.Name)
 		}
 	}
 	return list

@@ -24,7 +24,7 @@ func NormalizeAndValidate(e Entry) error {
 		validateMeta() error
 	})
 	if !ok {
-		return failure.Newf(failure.Internal, "no rules for an entry of type %T", e)
+		return failure.Newf(failure.Internal, "cannot validate a config entry of type %T", e)
 	}
 	if err := c.normalizeAndValidate(); err != nil {
 		return failure.Wrap(failure.Invalid, err)

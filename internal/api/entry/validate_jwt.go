@@ -130,7 +130,7 @@ func (e *FileSystemCertificate) normalizeAndValidate() error {
 		return err
 	}
 	if e.Certificate == "" || e.PrivateKey == "" {
-		return errors.New("Certificate and PrivateKey are required: the paths of their files") //nolint:staticcheck // field names
+		return errors.New("Certificate and PrivateKey are required and must be file paths") //nolint:staticcheck // field names
 	}
 	return nil
 }

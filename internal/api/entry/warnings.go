@@ -23,10 +23,10 @@ func Warnings(e Entry) []string {
 		valid          []string
 	}{
 		{"protocol", strings.ToLower(protocol), []string{"tcp", "http", "http2", "grpc"}},
-		{"mode of mesh_gateway", mode, []string{"none", "local", "remote"}},
+		{"mesh_gateway mode", mode, []string{"none", "local", "remote"}},
 	} {
 		if c.value != "" && !slices.Contains(c.valid, c.value) {
-			list = append(list, fmt.Sprintf("%s %q is unknown; valid values: %s", c.setting, c.value, strings.Join(c.valid, ", ")))
+			list = append(list, fmt.Sprintf("unknown %s %q; valid values: %s", c.setting, c.value, strings.Join(c.valid, ", ")))
 		}
 	}
 	return list

@@ -56,7 +56,7 @@ func ShortReason(output string) string {
 var (
 	httpOutput    = lazyregexp.New(`(?s)^HTTP [A-Z]+ \S+: (\d{3}[^\n]*?) Output: ?(.*)$`)
 	scriptTimeout = lazyregexp.New(`^Timed out \((\S+)\) running check`)
-	timeoutRegexp = lazyregexp.New(`no answer within (\S+)\)`)
+	timeoutRegexp = lazyregexp.New(`no (?:answer|response) within (\S+)\)`)
 	// connectPrefixRegexp matches the prefix that names the check's kind and address.
 	connectPrefixRegexp = lazyregexp.New(`^(?:TCP connect|UDP connect|gRPC check|HTTP2 ping) \S+: `)
 	// targetRegexp matches the prefix that names the request and its address.
@@ -126,13 +126,13 @@ var connErrorReasons = []struct{ text, reason string }{
 	{"actively refused", "connection refused"},
 	{"connection reset by peer", "connection reset"},
 	{"no such host", "unknown host"},
-	{"server misbehaving", "DNS does not answer"},
+	{"server misbehaving", "DNS lookup failed"},
 	{"no route to host", "no route to host"},
 	{"network is unreachable", "network unreachable"},
-	{"context deadline exceeded", "no answer"},
-	{"i/o timeout", "no answer"},
-	{"Client.Timeout exceeded", "no answer"},
-	{"TLS handshake timeout", "no answer"},
+	{"context deadline exceeded", "no response"},
+	{"i/o timeout", "no response"},
+	{"Client.Timeout exceeded", "no response"},
+	{"TLS handshake timeout", "no response"},
 	{"NOT_SERVING", "not serving"},
 }
 
@@ -157,7 +157,7 @@ func reasonFromConnError(output string) string {
 		if !strings.Contains(rest, f.text) {
 			continue
 		}
-		if m := timeoutRegexp().FindStringSubmatch(output); m != nil && f.reason == "no answer" {
+		if m := timeoutRegexp().FindStringSubmatch(output); m != nil && f.reason == "no response" {
 			return f.reason + " in " + insertSpaceBeforeUnit(m[1])
 		}
 		return f.reason

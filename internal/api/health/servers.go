@@ -72,7 +72,7 @@ func EvaluateServers(servers []*Server, members []Member, minQuorum int, filtere
 				expect, by = n, "bootstrap_expect"
 			}
 			if n, _ := strconv.Atoi(m.Tags["voters"]); n > expect {
-				expect, by = n, "the largest number of voters so far"
+				expect, by = n, "the highest voter count so far"
 			}
 		}
 	}
@@ -142,19 +142,19 @@ func (s *Servers) Level() Level {
 	}
 }
 
-// String returns the state in a few words, such as "2 of 3 servers, none may fail".
+// String returns the state in a few words, such as "2 of 3 servers, failure tolerance 0".
 func (s *Servers) String() string {
 	switch tolerance := s.FailureTolerance(); {
 	case s.Voters == 0:
-		return "no server has a vote yet"
+		return "no voting servers yet"
 	case tolerance < 0:
 		return fmt.Sprintf("no quorum: %d of %d servers, %d needed", s.Alive, s.Wanted, s.QuorumSize())
 	case s.Hidden:
 		return fmt.Sprintf("%d voters; %v", s.Voters, Gaps{Visibility: Visibility{NodesHidden: true}})
 	case tolerance == 0:
-		return fmt.Sprintf("%d of %d servers, none may fail", s.Alive, s.Wanted)
+		return fmt.Sprintf("%d of %d servers, failure tolerance 0", s.Alive, s.Wanted)
 	default:
-		return fmt.Sprintf("%d of %d servers, %d may fail", s.Alive, s.Wanted, tolerance)
+		return fmt.Sprintf("%d of %d servers, failure tolerance %d", s.Alive, s.Wanted, tolerance)
 	}
 }
 

@@ -44,19 +44,19 @@ func TestEvaluateServers(t *testing.T) {
 		text      string
 		missing   string // voters that are down, and servers that were removed
 	}{
-		{"all run", makeVoters(9, 9, 9), makeMembers(3, alive, alive, alive), 0, OK, "3 of 3 servers, 1 may fail", ""},
-		{"one ended, and gossip does not know yet", makeVoters(9, 0, 9), makeMembers(3, alive, alive, alive), 0, Warning, "2 of 3 servers, none may fail", "s2"},
+		{"all run", makeVoters(9, 9, 9), makeMembers(3, alive, alive, alive), 0, OK, "3 of 3 servers, failure tolerance 1", ""},
+		{"one ended, and gossip does not know yet", makeVoters(9, 0, 9), makeMembers(3, alive, alive, alive), 0, Warning, "2 of 3 servers, failure tolerance 0", "s2"},
 		{"two ended, and gossip does not know yet", makeVoters(0, 0, 9), makeMembers(3, alive, alive, alive), 0, Critical, "no quorum: 1 of 3 servers, 2 needed", "s1 s2"},
-		{"no server reports its index: gossip decides", makeVoters(0, 0, 0), makeMembers(3, alive, alive, failed), 0, Warning, "2 of 3 servers, none may fail", "s3"},
-		{"a failed server was removed", makeVoters(9, 9), makeMembers(3, alive, alive, left), 0, Warning, "2 of 3 servers, none may fail", "s3"},
+		{"no server reports its index: gossip decides", makeVoters(0, 0, 0), makeMembers(3, alive, alive, failed), 0, Warning, "2 of 3 servers, failure tolerance 0", "s3"},
+		{"a failed server was removed", makeVoters(9, 9), makeMembers(3, alive, alive, left), 0, Warning, "2 of 3 servers, failure tolerance 0", "s3"},
 		{"and then one more ended", makeVoters(9, 0), makeMembers(3, alive, alive, left), 0, Critical, "no quorum: 1 of 3 servers, 2 needed", "s2 s3"},
-		{"the operator has set two", makeVoters(9, 9), makeMembers(3, alive, alive, left), 2, OK, "2 of 2 servers, none may fail", ""},
-		{"a cluster that grew beyond its first size", makeVoters(9, 9, 9, 9), makeMembers(3, alive, alive, alive, alive, left), 5, Warning, "4 of 5 servers, 1 may fail", "s5"},
-		{"it is larger than it must be", makeVoters(9, 9, 9), makeMembers(1, alive, alive, alive), 1, OK, "3 of 3 servers, 1 may fail", ""},
-		{"it has grown from one to five, and two were lost", makeVoters(9, 9, 9), withPeakVoters(makeMembers(1, alive, alive, alive, left, left), "5"), 0, Warning, "3 of 5 servers, 1 may fail", "s4 s5"},
-		{"and the operator has set three", makeVoters(9, 9, 9), withPeakVoters(makeMembers(1, alive, alive, alive, left, left), "5"), 3, OK, "3 of 3 servers, 1 may fail", ""},
-		{"one server", makeVoters(9), makeMembers(1, alive), 0, OK, "1 of 1 servers, none may fail", ""},
-		{"not started yet", makeVoters(), makeMembers(3, alive), 0, Critical, "no server has a vote yet", ""},
+		{"the operator has set two", makeVoters(9, 9), makeMembers(3, alive, alive, left), 2, OK, "2 of 2 servers, failure tolerance 0", ""},
+		{"a cluster that grew beyond its first size", makeVoters(9, 9, 9, 9), makeMembers(3, alive, alive, alive, alive, left), 5, Warning, "4 of 5 servers, failure tolerance 1", "s5"},
+		{"it is larger than it must be", makeVoters(9, 9, 9), makeMembers(1, alive, alive, alive), 1, OK, "3 of 3 servers, failure tolerance 1", ""},
+		{"it has grown from one to five, and two were lost", makeVoters(9, 9, 9), withPeakVoters(makeMembers(1, alive, alive, alive, left, left), "5"), 0, Warning, "3 of 5 servers, failure tolerance 1", "s4 s5"},
+		{"and the operator has set three", makeVoters(9, 9, 9), withPeakVoters(makeMembers(1, alive, alive, alive, left, left), "5"), 3, OK, "3 of 3 servers, failure tolerance 1", ""},
+		{"one server", makeVoters(9), makeMembers(1, alive), 0, OK, "1 of 1 servers, failure tolerance 0", ""},
+		{"not started yet", makeVoters(), makeMembers(3, alive), 0, Critical, "no voting servers yet", ""},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()

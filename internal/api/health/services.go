@@ -107,11 +107,11 @@ func (s *Services) Summary() string {
 	}
 	switch {
 	case s.Failing == 1:
-		parts = append(parts, "1 check fails")
+		parts = append(parts, "1 failing check")
 	case s.Failing > 1:
-		parts = append(parts, fmt.Sprintf("%d checks fail", s.Failing))
+		parts = append(parts, fmt.Sprintf("%d failing checks", s.Failing))
 	case len(parts) == 0:
-		parts = append(parts, "no check fails")
+		parts = append(parts, "no failing checks")
 	}
 	return strings.Join(parts, ", ")
 }

@@ -38,19 +38,19 @@ func (s *Snapshots) Level() Level {
 	return OK
 }
 
-// String returns the state in a few words, such as "the last one was saved 12m0s ago".
+// String returns the state in a few words, such as "the last snapshot was saved 12m0s ago".
 func (s *Snapshots) String() string {
-	last := "none has been saved yet"
+	last := "no snapshot has been saved yet"
 	if s.Age != nil {
-		last = fmt.Sprintf("the last one was saved %v ago", secondsToDuration(*s.Age))
+		last = fmt.Sprintf("the last snapshot was saved %v ago", secondsToDuration(*s.Age))
 	}
 	switch {
 	case !s.Enabled:
-		return "none are scheduled"
+		return "no snapshots are scheduled"
 	case s.Error != "":
-		return "the last attempt failed, and " + last
+		return "the last attempt failed; " + last
 	case s.isOverdue():
-		return fmt.Sprintf("%s, although one is due every %v", last, secondsToDuration(s.Interval))
+		return fmt.Sprintf("%s (expected every %v)", last, secondsToDuration(s.Interval))
 	default:
 		return last
 	}

@@ -87,7 +87,7 @@ func (g Gaps) Verdict(observed Level) Level {
 func (g Gaps) Causes() []string {
 	var causes, missing []string
 	if g.NoLeader {
-		causes = append(causes, "the data is stale: the cluster has no leader")
+		causes = append(causes, "data is stale because the cluster has no leader")
 	}
 	if g.NodesHidden {
 		missing = append(missing, "node:read")
@@ -111,7 +111,7 @@ func (g Gaps) Causes() []string {
 		causes = append(causes, "the agent cannot sync "+FormatNames(slices.Compact(names))+" to the catalog: "+strings.TrimSuffix(g.Unsynced[0].Reason, "."))
 	}
 	if g.Error != "" {
-		causes = append(causes, "the data may be incomplete: "+g.Error)
+		causes = append(causes, "data may be incomplete: "+g.Error)
 	}
 	return causes
 }

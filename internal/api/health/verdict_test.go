@@ -23,7 +23,7 @@ func TestGapsAreNeverOK(t *testing.T) {
 			}
 		}
 		s := EvaluateServices(slices.Values([]Check{}), nil, gaps)
-		if text := s.String(); s.Level() != Unknown || !strings.Contains(text, cause) || strings.Contains(text, "no check fails") {
+		if text := s.String(); s.Level() != Unknown || !strings.Contains(text, cause) || strings.Contains(text, "no failing checks") {
 			t.Errorf("services with %+v: got %v, %q; want UNKNOWN with %q", gaps, s.Level(), text, cause)
 		}
 	}

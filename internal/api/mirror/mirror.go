@@ -127,12 +127,12 @@ func (m *Mirror) Sync(ctx context.Context) error {
 func (m *Mirror) warnIfTargetDrifted(ctx context.Context) {
 	before := m.replicator.drifted
 	if err := m.replicator.detectDrift(ctx); err != nil {
-		m.log.Debug("could not read the copies of another datacenter's keys; will retry", logging.KeyError, err)
+		m.log.Debug("failed to read replicated KV keys, will retry", logging.KeyError, err)
 		return
 	}
 	if m.replicator.drifted && !before {
 		m.markBehind()
-		m.log.Warn("another client has changed copies of another datacenter's keys; they will be corrected", "within", fullSyncInterval)
+		m.log.Warn("replicated KV keys were modified by another client and will be overwritten", "within", fullSyncInterval)
 	}
 }
 
@@ -160,7 +160,7 @@ func (m *Mirror) syncLoop(ctx context.Context) {
 		}
 		if err != nil {
 			if err.Error() != last {
-				m.log.Warn("could not copy the keys of another datacenter; will retry", logging.KeyError, err)
+				m.log.Warn("failed to replicate KV keys from another datacenter, will retry", logging.KeyError, err)
 			}
 			last = err.Error()
 			backoff.Sleep(ctx, api.ReplicationRetryDelay(err, retry.Next()))
@@ -168,7 +168,7 @@ func (m *Mirror) syncLoop(ctx context.Context) {
 		}
 		if first || last != "" {
 			now := m.state.Get()
-			m.log.Info("the copies of another datacenter's keys are up to date", "keys", now.Keys, "written", now.Written, "deleted", now.Deleted)
+			m.log.Info("replicated KV keys are up to date", "keys", now.Keys, "written", now.Written, "deleted", now.Deleted)
 		}
 		first, last = false, ""
 		retry.Reset()

@@ -147,13 +147,13 @@ func (c *replicator) awaitTargetRestore(ctx context.Context) {
 }
 
 func (c *replicator) getKVPrefix(ctx context.Context, prefix string, o client.Options, into any) (client.Response, error) {
-	ctx, cancel := context.WithTimeoutCause(ctx, waitTime+responseTimeout, failure.New(failure.Timeout, "the datacenter did not answer in time"))
+	ctx, cancel := context.WithTimeoutCause(ctx, waitTime+responseTimeout, failure.New(failure.Timeout, "timed out waiting for the datacenter to respond"))
 	defer cancel()
 	path := (&url.URL{Path: "/v1/kv/" + prefix}).EscapedPath()
 	resp, err := c.api.Get(ctx, path, o, into)
 	switch {
 	case resp.Header.Get(api.FilteredHeader) != "":
-		return resp, failure.Newf(failure.PermissionDenied, "the token may not read all keys that begin with %s", prefix)
+		return resp, failure.Newf(failure.PermissionDenied, "the token is not allowed to read all keys with prefix %s", prefix)
 	case err != nil && resp.Index > 0 && failure.Is(err, failure.NotFound):
 		return resp, nil // Consul's response if there are no keys
 	case err != nil && ctx.Err() != nil:
@@ -178,7 +178,7 @@ func (c *replicator) sync(ctx context.Context) error {
 func (c *replicator) syncWithinEpoch(ctx context.Context) error {
 	if c.replicaHashes == nil {
 		if err := c.loadReplicaHashes(ctx); err != nil {
-			return fmt.Errorf("read the copies: %w", err)
+			return fmt.Errorf("read replicated keys: %w", err)
 		}
 		c.index = 0
 	}
@@ -196,7 +196,8 @@ func (c *replicator) syncWithinEpoch(ctx context.Context) error {
 				return errRestored
 			}
 			if total == 0 && len(c.replicaHashes) > 0 && c.index == 0 && !c.restored {
-				return failure.Newf(failure.Conflict, "%s has no keys that begin with %s, but %d copies exist. Check the prefix; if they are not needed, delete them with `ctl kv delete -recurse %s`",
+				return failure.Newf(failure.Conflict, "%s has no keys with prefix %s, but %d replicated keys exist here. "+
+					"Check the prefix. If the replicated keys are no longer needed, delete them with `ctl kv delete -recurse %s`",
 					c.Datacenter, c.Prefix, len(c.replicaHashes), c.Target)
 			}
 		}
@@ -298,7 +299,7 @@ func (c *replicator) deleteKeysNotInSource(ctx context.Context, rejected *reject
 		}
 	}
 	if n := len(orphans); n >= largeDeletionThreshold || n > max(1, len(exists)) {
-		c.log.Warn("deleting mirrored keys that the source does not have", "number", n, "remaining", len(c.replicaHashes)-n)
+		c.log.Warn("deleting replicated KV keys that do not exist in the source datacenter", "count", n, "remaining", len(c.replicaHashes)-n)
 	}
 	var b batch
 	for _, name := range orphans {
@@ -366,7 +367,7 @@ func (r *rejections) toError() error {
 	if r.count == 1 {
 		return r.first
 	}
-	return fmt.Errorf("%d keys were refused; the first one: %w", r.count, r.first)
+	return fmt.Errorf("%d keys were rejected; first error: %w", r.count, r.first)
 }
 
 // applyBatch sends operations. If the batch is rejected, it retries them one at a time.

@@ -160,7 +160,7 @@ func readArchive(in *bufio.Reader, readState func(io.Reader) error) (*Meta, erro
 			return nil, fmt.Errorf("failed to read snapshot file: failed to read or write snapshot data: %w", err)
 		}
 		if found[h.Name] != nil {
-			return nil, fmt.Errorf("failed to read snapshot file: %q occurs twice", h.Name)
+			return nil, fmt.Errorf("failed to read snapshot file: duplicate file %q", h.Name)
 		}
 		found[h.Name] = sum
 	}
@@ -229,7 +229,7 @@ func checkNoTrailingData(zip io.Reader, in *bufio.Reader) error {
 		return fmt.Errorf("%d unread uncompressed bytes remain", unread)
 	}
 	if _, err := in.ReadByte(); !errors.Is(err, io.EOF) {
-		return errors.New("there is data after the end of the archive")
+		return errors.New("unexpected data after the end of the archive")
 	}
 	return nil
 }

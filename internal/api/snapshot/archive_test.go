@@ -98,7 +98,7 @@ func TestChangedArchives(t *testing.T) {
 		{"no SHA256SUMS", packArchive(t, 0, "meta.json", meta, "state.bin", state), `failed to read snapshot file: failed checking integrity of snapshot: file missing for "meta.json"`},
 		{"a fourth file", packArchive(t, 0, "meta.json", meta, "state.bin", state, "extra", "", "SHA256SUMS", sums), `failed to read snapshot file: unexpected file "extra" in snapshot`},
 		{"state.bin truncated, with the right hash", packArchive(t, 0, "meta.json", meta, "state.bin", "sta", "SHA256SUMS", cut), "failed to read snapshot file: state.bin has 3 bytes, but the size in meta.json is 5"},
-		{"two bytes more", append(writeTestArchive(t, state), 0, 0), "there is data after the end of the archive"},
+		{"two bytes more", append(writeTestArchive(t, state), 0, 0), "unexpected data after the end of the archive"},
 	} {
 		_, _, err := readAll(c.archive)
 		if c.want == "" && err == nil {

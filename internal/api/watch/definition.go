@@ -70,30 +70,30 @@ func Parse(text []byte, shell string, output func(text string)) (*Definition, er
 	}
 	switch {
 	case len(d.Args) > 0 && d.Handler != "":
-		return nil, errors.New(`only one of "args" and "handler" may be given`)
+		return nil, errors.New(`"args" and "handler" are mutually exclusive`)
 	case d.HandlerType == "http":
 		if len(d.Args) > 0 || d.Handler != "" {
-			return nil, errors.New(`a handler of type http takes "http_handler_config", not "args" or "handler"`)
+			return nil, errors.New(`an http handler does not accept "args" or "handler"; use "http_handler_config"`)
 		}
 		if d.HTTP.Path == "" {
-			return nil, errors.New(`a handler of type http needs "http_handler_config.path", the URL to send to`)
+			return nil, errors.New(`an http handler requires a URL in "http_handler_config.path"`)
 		}
 		p := &loggedHTTPHandler{Post{URL: d.HTTP.Path, Method: d.HTTP.Method, Header: http.Header(d.HTTP.Header), TLSSkipVerify: d.HTTP.TLSSkipVerify}, output}
 		if d.HTTP.Timeout != "" {
 			var err error
 			if p.Timeout, err = time.ParseDuration(d.HTTP.Timeout); err != nil || p.Timeout <= 0 {
-				return nil, fmt.Errorf(`http_handler_config.timeout: %q is no duration such as "10s"`, d.HTTP.Timeout)
+				return nil, fmt.Errorf(`http_handler_config.timeout: invalid duration %q; use a value such as "10s"`, d.HTTP.Timeout)
 			}
 		}
 		def.Handler = p
 	case d.HandlerType != "" && d.HandlerType != "script":
-		return nil, fmt.Errorf(`handler_type %q: it is "script" or "http"`, d.HandlerType)
+		return nil, fmt.Errorf(`invalid handler_type %q: must be "script" or "http"`, d.HandlerType)
 	case len(d.Args) > 0:
 		def.Handler = &loggedExecHandler{d.Args, output}
 	case d.Handler != "":
 		def.Handler = &loggedExecHandler{subprocess.ShellArgs(shell, d.Handler), output}
 	default:
-		return nil, errors.New(`a watch needs a handler: "args", or "handler_type": "http" with "http_handler_config"`)
+		return nil, errors.New(`a watch requires a handler: set "args", or set "handler_type" to "http" and add "http_handler_config"`)
 	}
 	return def, nil
 }

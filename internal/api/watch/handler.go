@@ -96,7 +96,7 @@ func (p *Post) Handle(ctx context.Context, c Change) error {
 		_, _ = p.Body.Write(body) // only for the log
 	}
 	if resp.StatusCode/100 != 2 {
-		return fmt.Errorf("%s %s answered %s", method, p.URL, resp.Status)
+		return fmt.Errorf("%s %s returned %s", method, p.URL, resp.Status)
 	}
 	return nil
 }

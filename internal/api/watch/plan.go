@@ -54,10 +54,10 @@ func (p *Plan) Validate() error {
 		return fmt.Errorf("Unsupported watch type: %s", p.Type) //nolint:staticcheck // Consul's text
 	}
 	if need, ok := needs[p.Type]; ok && need.value == "" {
-		return fmt.Errorf("a watch of type %s needs %q", p.Type, need.name)
+		return fmt.Errorf("a watch of type %s requires %q", p.Type, need.name)
 	}
 	if p.Service != "" && p.State != "" {
-		return errors.New(`a watch of type checks takes "service" or "state", not both`)
+		return errors.New(`a watch of type checks accepts either "service" or "state", not both`)
 	}
 	for _, given := range []struct {
 		name string
@@ -74,7 +74,7 @@ func (p *Plan) Validate() error {
 		{"name", p.Name != ""},
 	} {
 		if given.is && !containsWord(allowed, given.name) {
-			return fmt.Errorf("a watch of type %s takes no %q", p.Type, given.name)
+			return fmt.Errorf("a watch of type %s does not accept %q", p.Type, given.name)
 		}
 	}
 	return nil
@@ -154,7 +154,7 @@ func (p *Plan) handlerPayload(body []byte) ([]byte, error) {
 		pairs := []kvPair{}
 		if body != nil {
 			if err := json.Unmarshal(body, &pairs); err != nil {
-				return nil, fmt.Errorf("read the answer: %w", err)
+				return nil, fmt.Errorf("decode response: %w", err)
 			}
 		}
 		if p.Type == "keyprefix" {
@@ -170,7 +170,7 @@ func (p *Plan) handlerPayload(body []byte) ([]byte, error) {
 	}
 	var compact bytes.Buffer
 	if err := json.Compact(&compact, body); err != nil {
-		return nil, fmt.Errorf("read the answer: %w", err)
+		return nil, fmt.Errorf("decode response: %w", err)
 	}
 	return compact.Bytes(), nil
 }

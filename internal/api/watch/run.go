@@ -143,12 +143,12 @@ func eventsAfter(c Change, position string) ([]byte, error) {
 	}
 	var all []json.RawMessage
 	if err := json.Unmarshal(c.Body, &all); err != nil {
-		return nil, fmt.Errorf("read the answer: %w", err)
+		return nil, fmt.Errorf("decode response: %w", err)
 	}
 	for i, raw := range all {
 		var e struct{ ID string }
 		if err := json.Unmarshal(raw, &e); err != nil {
-			return nil, fmt.Errorf("read the answer: %w", err)
+			return nil, fmt.Errorf("decode response: %w", err)
 		}
 		if indexFromEventID(e.ID) == position {
 			return json.Marshal(all[i+1:])

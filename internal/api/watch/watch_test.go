@@ -182,13 +182,13 @@ func TestInvalidPlans(t *testing.T) {
 	}{
 		{watch.Plan{}, "Watch type must be specified"},
 		{watch.Plan{Type: "nods"}, "Unsupported watch type: nods"},
-		{watch.Plan{Type: "event", Key: "x"}, `takes no "key"`},
-		{watch.Plan{Type: "key"}, `needs "key"`},
-		{watch.Plan{Type: "keyprefix", Key: "x"}, `needs "prefix"`},
-		{watch.Plan{Type: "service"}, `needs "service"`},
-		{watch.Plan{Type: "services", Service: "x"}, `takes no "service"`},
-		{watch.Plan{Type: "nodes", PassingOnly: true}, `takes no "passingonly"`},
-		{watch.Plan{Type: "key", Key: "x", Filter: "y"}, `takes no "filter"`},
+		{watch.Plan{Type: "event", Key: "x"}, `does not accept "key"`},
+		{watch.Plan{Type: "key"}, `requires "key"`},
+		{watch.Plan{Type: "keyprefix", Key: "x"}, `requires "prefix"`},
+		{watch.Plan{Type: "service"}, `requires "service"`},
+		{watch.Plan{Type: "services", Service: "x"}, `does not accept "service"`},
+		{watch.Plan{Type: "nodes", PassingOnly: true}, `does not accept "passingonly"`},
+		{watch.Plan{Type: "key", Key: "x", Filter: "y"}, `does not accept "filter"`},
 		{watch.Plan{Type: "checks", Service: "x", State: "any"}, "not both"},
 	}
 	for _, tt := range tests {

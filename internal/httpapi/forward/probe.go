@@ -36,7 +36,7 @@ var (
 var probeRequest = httpapi.WireRequest{Method: http.MethodGet, Path: "/v1/status/leader", RawQuery: "stale", Hops: 1, FromAgent: true}
 
 // errUnresponsive is the cancellation cause when the server does not respond.
-var errUnresponsive = errors.New("the server does not answer")
+var errUnresponsive = errors.New("the server is not responding")
 
 func isBlockingQuery(req *httpapi.WireRequest) bool { return strings.Contains(req.RawQuery, "index=") }
 

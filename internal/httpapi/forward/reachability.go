@@ -54,7 +54,7 @@ func (f *Forwarder) ProbeServers(ctx context.Context, datacenter string) []Probe
 }
 
 func (f *Forwarder) measureRoundTrip(ctx context.Context, datacenter string, s *ProbeResult) {
-	ctx, cancel := context.WithTimeoutCause(ctx, reachabilityTimeout, failure.New(failure.Timeout, "no answer in "+reachabilityTimeout.String()))
+	ctx, cancel := context.WithTimeoutCause(ctx, reachabilityTimeout, failure.New(failure.Timeout, "no response within "+reachabilityTimeout.String()))
 	defer cancel()
 	for range 2 { // the first one may open the connection
 		req, began := probeRequest, time.Now()

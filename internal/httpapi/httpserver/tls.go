@@ -84,7 +84,7 @@ func (c *handshakeConn) SetWriteDeadline(t time.Time) error {
 // recordHandshake is the first byte of a TLS connection.
 const recordHandshake = 0x16
 
-var errTLSOnPlain = errors.New("the client uses TLS on a port for plain HTTP: use http:// there, or the HTTPS port (ports.https)")
+var errTLSOnPlain = errors.New("the client attempted TLS on the plain HTTP port; use http://, or connect to the HTTPS port (ports.https)")
 
 // plainListener detects clients that use TLS on a port without it. Its connections can be parked.
 type plainListener struct {

@@ -14,7 +14,7 @@ const originalDst = 80
 func originalDestination(c net.Conn) (to netip.AddrPort, err error) {
 	t, ok := c.(*net.TCPConn)
 	if !ok {
-		return to, errors.New("it is not a TCP connection")
+		return to, errors.New("not a TCP connection")
 	}
 	raw, err := t.SyscallConn()
 	if err != nil {

@@ -10,5 +10,5 @@ import (
 
 // originalDestination is not supported on this platform.
 func originalDestination(net.Conn) (netip.AddrPort, error) {
-	return netip.AddrPort{}, errors.New("transparent proxies need Linux")
+	return netip.AddrPort{}, errors.New("transparent proxy mode requires Linux")
 }

@@ -103,7 +103,7 @@ func (e *exposedServer) serve(ctx context.Context, l net.Listener) error {
 				return
 			}
 			if !to.allowsClient(r) {
-				http.Error(w, "the proxy exposes this path only to the checks of its agent", http.StatusForbidden)
+				http.Error(w, "this path is only exposed to the local agent's health checks", http.StatusForbidden)
 				return
 			}
 			(&httputil.ReverseProxy{

@@ -25,7 +25,7 @@ func TestIngressGateway(t *testing.T) {
 	t.Parallel()
 	a, db := newCA(t), newApplication(t)
 	dbProxy := startSidecar(t, a, "db", db.port(), withIntentions(false, "front"))
-	dbProxy.waitForLog("the proxy accepts connections", 1)
+	dbProxy.waitForLog("proxy is listening", 1)
 	listener := func(protocol string, secure bool) *proxycfg.GatewayListener {
 		port := freePort(t)
 		return &proxycfg.GatewayListener{
@@ -68,7 +68,7 @@ func TestIngressGateway(t *testing.T) {
 	if c, err := net.Dial("tcp", "127.0.0.1:"+strconv.Itoa(secure.Port)); err == nil {
 		t.Errorf("a removed port is open: %v", c.Close())
 	}
-	if n := front.log.count("its protocol is http, for which the gateway needs Envoy: use ctl connect envoy -proxy-id front-proxy"); n != 1 {
+	if n := front.log.count("protocol http requires Envoy; run ctl connect envoy -proxy-id front-proxy"); n != 1 {
 		t.Errorf("the log contains %d times that HTTP needs Envoy, want once", n)
 	}
 }
@@ -106,7 +106,7 @@ func TestTerminatingGateway(t *testing.T) {
 	toDB, toMail := externalService(a, entry.LinkedService{Name: "db"}, db.port()), externalService(a, entry.LinkedService{Name: "mail"}, mail.port())
 	toMail.Endpoints, toMail.Destination = nil, &entry.Destination{Addresses: []string{"127.0.0.1"}, Port: mail.port()}
 	gateway := startSidecar(t, a, "outside", 1, withTerminatingServices(toDB, toMail))
-	gateway.waitForLog("the proxy accepts connections", 1)
+	gateway.waitForLog("proxy is listening", 1)
 
 	at := instance(gateway.port)
 	at.Gateway = true
@@ -146,7 +146,7 @@ func TestTerminatingGateway(t *testing.T) {
 			t.Errorf("%s is not refused", name)
 		}
 	}
-	gateway.waitForLog("the gateway does not lead to the service that the client names", 1)
+	gateway.waitForLog("the requested service is not linked to this gateway", 1)
 
 	// New intentions affect only their service.
 	denied := *toDB
@@ -205,8 +205,8 @@ func TestTerminatingGatewayWithTLS(t *testing.T) {
 		{"another authority", func(l *entry.LinkedService) {
 			l.SNI, l.CAFile = "", write("other.pem", pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: a.Cert.Raw}))
 		}, "certificate signed by unknown authority"},
-		{"a missing file", func(l *entry.LinkedService) { l.CAFile = "missing.pem" }, "read CAFile of the terminating gateway's entry"},
-		{"a file without a certificate", func(l *entry.LinkedService) { l.CAFile = l.KeyFile }, "contains no certificate in PEM format"},
+		{"a missing file", func(l *entry.LinkedService) { l.CAFile = "missing.pem" }, "read CAFile from the terminating-gateway config entry"},
+		{"a file without a certificate", func(l *entry.LinkedService) { l.CAFile = l.KeyFile }, "no PEM certificates found"},
 		{"a missing key", func(l *entry.LinkedService) { l.KeyFile = "missing.pem" }, "read CertFile and KeyFile"},
 	} {
 		next := link

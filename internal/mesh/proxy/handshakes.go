@@ -31,7 +31,7 @@ func (h *pendingHandshakes) addEvictingOldest(c net.Conn) *list.Element {
 	defer h.mu.Unlock()
 	if h.open.Len() >= h.limit {
 		if !h.limitLogged {
-			h.log.Warn("too many clients do not complete the TLS handshake; closing the oldest connections", "limit", h.limit)
+			h.log.Warn("too many pending TLS handshakes, closing the oldest connections", "limit", h.limit)
 			h.limitLogged = true
 		}
 		relay.Reset(h.open.Remove(h.open.Front()).(net.Conn))

@@ -42,7 +42,7 @@ func (c serviceIdentity) String() string {
 	if c.peerName == "" {
 		return c.service
 	}
-	return c.service + " of " + c.peerName
+	return c.service + " in peer " + c.peerName
 }
 
 // rebuiltIfChanged returns the identity for a snapshot, or i if nothing has changed. i may be nil. authorize is as in
@@ -120,7 +120,7 @@ func (i *tlsIdentity) clientConfigFor(p upstreamIdentity) *tls.Config {
 			return err
 		}
 		if !strings.EqualFold(got.peerName, want.peerName) || got.service != want.service || want.datacenter != "" && !strings.EqualFold(got.datacenter, want.datacenter) {
-			return fmt.Errorf("its certificate is that of %s in %s, not of %s", got, got.datacenter, want.service)
+			return fmt.Errorf("the certificate is for %s (datacenter %s), expected %s", got, got.datacenter, want.service)
 		}
 		return nil
 	}
@@ -131,7 +131,7 @@ func (i *tlsIdentity) clientConfigFor(p upstreamIdentity) *tls.Config {
 // verifyServiceCertChain verifies a certificate chain, leaf first, and returns the service it names.
 func (i *tlsIdentity) verifyServiceCertChain(chain []*x509.Certificate, usage x509.ExtKeyUsage) (serviceIdentity, error) {
 	if len(chain) == 0 {
-		return serviceIdentity{}, errors.New("it sent no certificate")
+		return serviceIdentity{}, errors.New("no certificate was presented")
 	}
 	c, err := i.parseServiceIdentity(chain[0])
 	if err != nil {
@@ -154,7 +154,7 @@ func (i *tlsIdentity) parseServiceIdentity(c *x509.Certificate) (serviceIdentity
 	if !strings.EqualFold(id.TrustDomain, i.roots.TrustDomain) {
 		p := i.peers.ByTrustDomain(id.TrustDomain, id.Datacenter)
 		if p == nil {
-			return serviceIdentity{}, fmt.Errorf("its certificate belongs to another cluster, %s", id.TrustDomain)
+			return serviceIdentity{}, fmt.Errorf("the certificate belongs to a different cluster (trust domain %s)", id.TrustDomain)
 		}
 		from.peerName = p.Name
 	}
@@ -163,11 +163,11 @@ func (i *tlsIdentity) parseServiceIdentity(c *x509.Certificate) (serviceIdentity
 
 func parseServiceSPIFFEID(c *x509.Certificate) (spiffe.ID, error) {
 	if len(c.URIs) != 1 {
-		return spiffe.ID{}, fmt.Errorf("its certificate has %d URIs, not 1", len(c.URIs))
+		return spiffe.ID{}, fmt.Errorf("the certificate has %d URI SANs, expected 1", len(c.URIs))
 	}
 	id, err := spiffe.Parse(c.URIs[0].String())
 	if err == nil && id.Kind != spiffe.Service {
-		err = fmt.Errorf("its certificate is not that of a service, but %s", id)
+		err = fmt.Errorf("the certificate is for %s, which is not a service", id)
 	}
 	return id, err
 }

@@ -71,8 +71,8 @@ func (in *inbound) warnAboutL7Intentions() {
 	}
 	text := strings.Join(names, ", ")
 	if text != "" && text != in.l7Intentions {
-		in.log.Warn("connections are denied, because intentions have permissions or require JSON Web Tokens, and the built-in proxy does not read requests; "+
-			"use Envoy for this service", "intentions", text)
+		in.log.Warn("denying connections because the built-in proxy cannot enforce L7 intentions (permissions or JWT "+
+			"requirements); use Envoy for this service", "intentions", text)
 	}
 	in.l7Intentions = text
 }
@@ -99,11 +99,11 @@ func (in *inbound) closeDeniedConns() {
 		return !allow
 	})
 	for client, n := range closed {
-		in.log.Info("closed connections that an intention now denies", "client", client.String(), "connections", n)
+		in.log.Info("closed connections that are now denied by an intention", "client", client.String(), "connections", n)
 	}
 }
 
-var errDenied = errors.New("an intention denies the connection")
+var errDenied = errors.New("connection denied by an intention")
 
 // authorizeClient returns an error if a service is not allowed to connect.
 func (in *inbound) authorizeClient(client serviceIdentity) error {
@@ -116,7 +116,7 @@ func (in *inbound) authorizeClient(client serviceIdentity) error {
 func evaluateIntentions(rules *intention.Rules, peers *proxycfg.Peers, client serviceIdentity) intention.Decision {
 	if client.peerName != "" {
 		if p := peers.Get(client.peerName); p == nil || !p.Exported {
-			return intention.Decision{Problem: "the service is not exported to the cluster " + client.peerName}
+			return intention.Decision{Problem: "the service is not exported to peer " + client.peerName}
 		}
 	}
 	return rules.AuthorizePeerConnection(client.service, client.peerName)
@@ -128,7 +128,7 @@ func (in *inbound) authorizeLocked(client serviceIdentity) error {
 		return nil
 	}
 	if in.problemsLogged.recordIfNew("denied " + client.String()) {
-		in.log.Info("denied a connection", "client", client.String(), logging.KeyReason, cmp.Or(d.Problem, in.rules.Reason(d)))
+		in.log.Info("denied connection", "client", client.String(), logging.KeyReason, cmp.Or(d.Problem, in.rules.Reason(d)))
 	}
 	return errDenied
 }
@@ -144,7 +144,7 @@ func (p *Proxy) acceptSessions(ctx context.Context, l net.Listener, handle func(
 		s := p.addSession(c)
 		go func() {
 			if err := handle(s); err != nil {
-				p.c.Logger.Debug("refused a connection", logging.KeyRemote, c.RemoteAddr(), logging.KeyError, err)
+				p.c.Logger.Debug("rejected connection", logging.KeyRemote, c.RemoteAddr(), logging.KeyError, err)
 				_ = c.Close() // not a reset, which could overtake an alert
 				p.removeSession(s)
 			}
@@ -184,7 +184,7 @@ func (in *inbound) authorizeAndForward(s *session, from *relay.Conn, identity *t
 	if in.external != nil {
 		if !in.external.forwardWithinLimit(s, from, in.releaseConnSlot) {
 			in.releaseConnSlot()
-			return errors.New("no instance accepts connections")
+			return errors.New("no instance is accepting connections")
 		}
 		return nil
 	}
@@ -214,7 +214,7 @@ func (in *inbound) authorizeAndAcquireSlot(s *session, client serviceIdentity) (
 	}
 	if limit := in.settings.maxConnections; limit > 0 && in.activeConns >= limit {
 		if in.problemsLogged.recordIfNew(problemLimit) {
-			in.log.Warn("refused a connection, because max_inbound_connections are open", "client", client.String(), "limit", limit)
+			in.log.Warn("rejected connection: max_inbound_connections limit reached", "client", client.String(), "limit", limit)
 		}
 		return in.settings, errors.New("too many connections")
 	}
@@ -241,12 +241,12 @@ func (in *inbound) dialApplication(s settings) (net.Conn, error) {
 	switch {
 	case err == nil && in.problemsLogged[problem]:
 		delete(in.problemsLogged, problem)
-		in.log.Info("the application accepts connections again", logging.KeyAddress, s.application.addr)
+		in.log.Info("local application is accepting connections again", logging.KeyAddress, s.application.addr)
 	case err != nil && in.problemsLogged.recordIfNew(problem):
-		in.log.Warn("the application does not accept connections", logging.KeyAddress, s.application.addr, logging.KeyError, err)
+		in.log.Warn("failed to connect to the local application", logging.KeyAddress, s.application.addr, logging.KeyError, err)
 	}
 	if err != nil {
-		return nil, fmt.Errorf("connect to the application: %w", err)
+		return nil, fmt.Errorf("connect to the local application: %w", err)
 	}
 	return c, nil
 }

@@ -17,11 +17,11 @@ func (p *Proxy) buildIngressHandlers(cfg settings, s *proxycfg.Snapshot) map[add
 	for _, l := range s.Gateway.Listeners {
 		clients, err := ingressTLSConfig(s, l)
 		if l.Protocol != "tcp" {
-			err = errors.New("its protocol is " + l.Protocol + ", for which the gateway needs Envoy: use ctl connect envoy -proxy-id " + s.Registration.ID)
+			err = errors.New("protocol " + l.Protocol + " requires Envoy; run ctl connect envoy -proxy-id " + s.Registration.ID)
 		}
 		if err != nil {
 			if closed[l.Port] = err.Error(); p.closedPorts[l.Port] != closed[l.Port] {
-				p.c.Logger.Warn("a port of the gateway is closed", "port", l.Port, logging.KeyReason, err)
+				p.c.Logger.Warn("gateway is not listening on port", "port", l.Port, logging.KeyReason, err)
 			}
 			continue
 		}
@@ -55,7 +55,7 @@ func ingressTLSConfig(s *proxycfg.Snapshot, l *proxycfg.GatewayListener) (*tls.C
 		}
 	}
 	if e.UsesSDS(l.Port) {
-		return nil, errors.New("certificates of other services (SDS) are not supported yet")
+		return nil, errors.New("loading certificates through SDS is not supported yet")
 	}
 	c := &tls.Config{
 		Certificates:                []tls.Certificate{s.Leaf.Certificate},

@@ -167,7 +167,7 @@ func (s *sidecar) set(snapshot *proxycfg.Snapshot, change ...func(*proxycfg.Snap
 // not write through them.
 func (s *sidecar) updateSnapshot(f func(*proxycfg.Snapshot)) {
 	s.Helper()
-	const used = "the proxy uses a new configuration"
+	const used = "applied new proxy configuration"
 	s.waitForLog(used, 1)
 	before := s.log.count(used)
 	next := *s.state.Get().Snapshot

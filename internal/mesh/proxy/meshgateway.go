@@ -58,7 +58,7 @@ func (g *meshGateway) serve(ctx context.Context, l net.Listener) error {
 		s := g.p.addSession(c)
 		go func() {
 			if err := g.handleConn(s); err != nil {
-				g.p.c.Logger.Debug("closed a connection", logging.KeyRemote, c.RemoteAddr(), logging.KeyError, err)
+				g.p.c.Logger.Debug("closed connection", logging.KeyRemote, c.RemoteAddr(), logging.KeyError, err)
 				relay.Reset(c)
 				g.p.removeSession(s)
 			}
@@ -117,7 +117,7 @@ func (g *meshGateway) handleConn(s *session) error {
 		return nil
 	}
 	if err == nil {
-		err = errors.New("no instance is healthy")
+		err = errors.New("no healthy instances")
 	}
 	g.logRejectionOnce(name, err)
 	return err
@@ -142,7 +142,7 @@ func rejectHostLocalAddress(_, address string, _ syscall.RawConn) error {
 	return nil
 }
 
-var errLocalAddress = errors.New("the gateway there has an address that is only valid on its own machine: set its tagged address wan")
+var errLocalAddress = errors.New("the remote gateway's address is only reachable from its own host; set its \"wan\" tagged address")
 
 // isHostLocalAddress reports whether a host:port address is loopback, link-local or unspecified.
 func isHostLocalAddress(address string) bool {
@@ -154,7 +154,8 @@ func isHostLocalAddress(address string) bool {
 // randomEnd is the offset in a TLS stream just past the client random. Source: RFC 8446, sections 4.1.2 and 5.1.
 const randomEnd = 5 + 4 + 2 + 32
 
-var errConnectionLoop = errors.New("the connection has returned to this gateway: another cluster, or a load balancer, leads connections for its own services here")
+var errConnectionLoop = errors.New("connection loop detected: another cluster or a load balancer is routing traffic for its " +
+	"own services back to this gateway")
 
 // trackHelloRejectingLoops registers a connection by its ClientHello. It fails if the gateway is already forwarding the
 // same connection: peers choose the addresses that the gateway forwards to, and a loop would let one client exhaust the
@@ -182,7 +183,7 @@ func (g *meshGateway) logRejectionOnce(serverName string, reason error) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if g.problemsLogged.recordIfNew(serverName) {
-		g.p.c.Logger.Warn("closed a connection to a service", "server_name", serverName, logging.KeyReason, reason)
+		g.p.c.Logger.Warn("closed connection to service", "server_name", serverName, logging.KeyReason, reason)
 	}
 }
 
@@ -195,7 +196,7 @@ func (g *meshGateway) awaitEndpoints(serverName string) (*proxycfg.Endpoints, er
 		to, known := gateway.EndpointsForSNI(serverName)
 		switch {
 		case !known:
-			return nil, errors.New("the gateway knows no such service")
+			return nil, errors.New("unknown service")
 		case to != nil:
 			return to, nil
 		}
@@ -207,7 +208,7 @@ func (g *meshGateway) awaitEndpoints(serverName string) (*proxycfg.Endpoints, er
 		case <-g.p.dialCtx.Done():
 			return nil, context.Canceled
 		case <-deadline.C:
-			return nil, errors.New("the instances are not known")
+			return nil, errors.New("timed out discovering service instances")
 		}
 	}
 }
@@ -228,9 +229,9 @@ func readServerName(c net.Conn, timeout time.Duration) (name string, read []byte
 	}).Handshake()
 	switch {
 	case !errors.Is(err, found):
-		return "", nil, fmt.Errorf("read the server name: %w", err)
+		return "", nil, fmt.Errorf("read TLS server name: %w", err)
 	case name == "":
-		return "", nil, errors.New("the TLS handshake contains no server name")
+		return "", nil, errors.New("missing server name (SNI) in the TLS handshake")
 	}
 	return name, all.Bytes(), c.SetReadDeadline(time.Time{})
 }

@@ -42,7 +42,7 @@ func TestMeshGateways(t *testing.T) {
 	u.Chain.Targets["0"].SNI = "DB" + name[2:]
 	web := startSidecar(t, a, "web", freePort(t), withUpstreams(u))
 	for _, s := range []*sidecar{dbProxy, remote, local} {
-		s.waitForLog("the proxy accepts connections", 1)
+		s.waitForLog("proxy is listening", 1)
 	}
 
 	// The remote gateway fetches the instances on demand.
@@ -74,7 +74,7 @@ func TestMeshGateways(t *testing.T) {
 		withUpstreams(&other)(s)
 	})
 	expectClosed(t, connect(t, u.LocalBindPort), true)
-	web.waitForLog("no instance of the service is healthy", 1)
+	web.waitForLog("the service has no healthy instances", 1)
 }
 
 func sendClientHello(c net.Conn, name string) {
@@ -86,15 +86,15 @@ func TestMeshGatewayRejects(t *testing.T) {
 	t.Parallel()
 	a, db := newCA(t), newApplication(t)
 	g := startGateway(t, a, map[string]*proxycfg.Endpoints{"db": endpointsAt(db.port())})
-	g.waitForLog("the proxy accepts connections", 1)
+	g.waitForLog("proxy is listening", 1)
 	for _, tt := range []struct {
 		name string
 		send func(net.Conn)
 		log  string
 	}{
-		{"no TLS", func(c net.Conn) { sendText(t, c, nil, "GET / HTTP/1.1\r\n\r\n") }, "read the server name"},
-		{"no server name", func(c net.Conn) { sendClientHello(c, "") }, "contains no server name"},
-		{"an unknown name", func(c net.Conn) { sendClientHello(c, "db2") }, "the gateway knows no such service"},
+		{"no TLS", func(c net.Conn) { sendText(t, c, nil, "GET / HTTP/1.1\r\n\r\n") }, "read TLS server name"},
+		{"no server name", func(c net.Conn) { sendClientHello(c, "") }, "missing server name"},
+		{"an unknown name", func(c net.Conn) { sendClientHello(c, "db2") }, "unknown service"},
 	} {
 		c, err := net.Dial("tcp", "127.0.0.1:"+strconv.Itoa(g.port))
 		if err != nil {
@@ -119,12 +119,12 @@ func TestMeshGatewayLoop(t *testing.T) {
 	g.updateSnapshot(func(s *proxycfg.Snapshot) {
 		s.Gateway = &proxycfg.Gateway{EndpointsBySNI: map[string]*proxycfg.Endpoints{"*.west": endpointsAt(second.port)}}
 	})
-	second.waitForLog("the proxy accepts connections", 1)
+	second.waitForLog("proxy is listening", 1)
 	for range 2 { // also after the first has closed
 		sendClientHello(connect(t, g.port), "db.west")
 	}
-	g.waitForLog("the connection has returned to this gateway", 1)
-	if n := second.log.count("the connection has returned to this gateway"); n != 0 {
+	g.waitForLog("connection loop detected", 1)
+	if n := second.log.count("connection loop detected"); n != 0 {
 		t.Errorf("%d connections have passed the second gateway twice", n)
 	}
 }

@@ -101,7 +101,7 @@ func (o *outbound) handleConn(s *session) bool {
 	}
 	from, err := o.p.serverHandshake(s, clients, timeout)
 	if err != nil {
-		o.p.c.Logger.Debug("refused a connection", logging.KeyRemote, s.accepted.RemoteAddr(), logging.KeyError, err)
+		o.p.c.Logger.Debug("rejected connection", logging.KeyRemote, s.accepted.RemoteAddr(), logging.KeyError, err)
 		_ = s.accepted.Close() // not a reset, which could overtake an alert
 		return false
 	}
@@ -130,7 +130,7 @@ func (o *outbound) acquireConnSlot() bool {
 	defer o.mu.Unlock()
 	if limit, limited := o.upstream.MaxConnections(); limited && o.activeConns >= limit {
 		if o.problemsLogged.recordIfNew(problemLimit) {
-			o.log.Warn("closed a connection to an upstream, because its max_connections are open", "limit", limit)
+			o.log.Warn("closed upstream connection: max_connections limit reached", "limit", limit)
 		}
 		return false
 	}
@@ -203,7 +203,7 @@ func (o *outbound) instancesInDialOrder() ([]dialCandidate, time.Duration) {
 	// Such an instance's whole host may be down. Not every connection should have to wait for it.
 	all = slices.DeleteFunc(all, func(c dialCandidate) bool { return c.agentDown && o.failedRecently(c, now) })
 	if len(all) == 0 {
-		problem := "no instance of the service is healthy"
+		problem := "the service has no healthy instances"
 		if err = cmp.Or(err, o.upstream.Err); err != nil {
 			problem = err.Error()
 		}
@@ -219,7 +219,7 @@ func (o *outbound) instancesInDialOrder() ([]dialCandidate, time.Duration) {
 // logProblemOnce logs why a connection was closed. The caller must hold mu.
 func (o *outbound) logProblemOnce(problem string) {
 	if o.problemsLogged.recordIfNew(problem) {
-		o.log.Warn("closed a connection to an upstream", logging.KeyReason, problem)
+		o.log.Warn("closed upstream connection", logging.KeyReason, problem)
 	}
 }
 
@@ -254,7 +254,7 @@ func primaryAndFailoverTargets(u *proxycfg.Upstream) ([]upstreamTarget, error) {
 	}
 	n := u.Chain.Nodes[u.Chain.StartNode]
 	if n == nil || n.Type != discochain.TypeResolver || n.Resolver == nil {
-		return nil, errors.New("the discovery chain decides about each request, which the built-in proxy does not do")
+		return nil, errors.New("the discovery chain requires L7 routing, which the built-in proxy does not support")
 	}
 	ids := []string{n.Resolver.Target}
 	if n.Resolver.Failover != nil {
@@ -352,10 +352,10 @@ func (o *outbound) recordDialResult(i dialCandidate, err error) {
 	switch {
 	case err == nil && failed:
 		delete(o.failedAt, i.address)
-		o.log.Info("an instance accepts connections again", logging.KeyAddress, i.address)
+		o.log.Info("upstream instance is accepting connections again", logging.KeyAddress, i.address)
 	case err != nil && o.p.dialCtx.Err() == nil && !errors.Is(err, context.Canceled): // a new intention can cancel a dial
 		if o.failedAt[i.address] = time.Now(); !failed {
-			o.log.Warn("an instance does not accept connections; using others", logging.KeyAddress, i.address, logging.KeyError, err)
+			o.log.Warn("failed to connect to upstream instance, trying other instances", logging.KeyAddress, i.address, logging.KeyError, err)
 		}
 	}
 }
@@ -372,8 +372,8 @@ func (o *outbound) logTLSRejection(err error) {
 		return
 	}
 	if o.link != nil {
-		o.log.Warn("a service outside the mesh closed a connection; it may require another client certificate", logging.KeyError, err)
+		o.log.Warn("external service closed the connection; it may require a different client certificate", logging.KeyError, err)
 	} else {
-		o.log.Warn("the proxy of the upstream closed a connection; an intention may deny it", logging.KeyError, err)
+		o.log.Warn("upstream proxy closed the connection, possibly because an intention denies it", logging.KeyError, err)
 	}
 }

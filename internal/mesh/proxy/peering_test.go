@@ -31,7 +31,7 @@ func TestClusterPeering(t *testing.T) {
 		s.Roots.TrustDomain = other
 		s.Leaf = west.leaf(strings.Replace(serviceURI("web"), domain, other, 1))
 	})
-	dbProxy.waitForLog("the proxy accepts connections", 1)
+	dbProxy.waitForLog("proxy is listening", 1)
 	works := func() {
 		t.Helper()
 		c := connect(t, port)
@@ -51,7 +51,7 @@ func TestClusterPeering(t *testing.T) {
 	dbProxy.updateSnapshot(withPeer("west", other, west, false))
 	expectClosed(t, open, true)
 	expectClosed(t, connect(t, port), true)
-	dbProxy.waitForLog("the service is not exported to the cluster west", 1)
+	dbProxy.waitForLog("the service is not exported to peer west", 1)
 
 	// A peer cannot impersonate a local service.
 	web.updateSnapshot(func(s *proxycfg.Snapshot) { s.Leaf = west.leaf(serviceURI("web")) })
@@ -68,7 +68,7 @@ func TestPeerHostnameResolvingToLoopback(t *testing.T) {
 	u.Chain.Targets["0"].Peer = "west"
 	web := startSidecar(t, a, "web", freePort(t), withPeer("west", "other.consul", a, false), withUpstreams(u))
 	expectClosed(t, connect(t, u.LocalBindPort), true)
-	web.waitForLog("only valid on its own machine", 1)
+	web.waitForLog("only reachable from its own host", 1)
 	if n := len(inner.accepted); n != 0 {
 		t.Errorf("%d connections reached a port of this machine", n)
 	}

@@ -83,7 +83,7 @@ func (p *portSet) serveWithRetry(ctx context.Context, a address, s connHandler) 
 		log := p.log.With(logging.KeyService, s.String(), logging.KeyAddress, a.addr)
 		l, err := a.listen()
 		if err == nil {
-			log.Info("the proxy accepts connections")
+			log.Info("proxy is listening")
 			retry.Reset()
 			last = ""
 			err = s.serve(ctx, l)
@@ -92,7 +92,7 @@ func (p *portSet) serveWithRetry(ctx context.Context, a address, s connHandler) 
 			return
 		}
 		if text := fmt.Sprint(err); text != last {
-			log.Error("the proxy cannot accept connections; will retry", logging.KeyError, err)
+			log.Error("proxy failed to listen, will retry", logging.KeyError, err)
 			last = text
 		}
 		if retry.Wait(ctx) != nil {
@@ -135,7 +135,7 @@ func (p *Proxy) acceptLoop(ctx context.Context, l net.Listener, handle func(net.
 			return err
 		default:
 			if !failing {
-				p.c.Logger.Error("cannot accept a connection; will retry", logging.KeyAddress, l.Addr(), logging.KeyError, err)
+				p.c.Logger.Error("failed to accept connection, will retry", logging.KeyAddress, l.Addr(), logging.KeyError, err)
 				failing = true
 			}
 			if !p.handshakes.closeOldestConn() { // the process may have no free file descriptors

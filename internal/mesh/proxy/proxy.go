@@ -156,15 +156,15 @@ func (p *Proxy) applySnapshot(ctx context.Context, s *proxycfg.Snapshot) {
 	problem := ""
 	switch {
 	case s == nil:
-		problem = "it has no valid configuration"
+		problem = "no valid configuration"
 	case !SupportsKind(s.Registration.Kind):
-		problem = "the built-in proxy does not support the kind " + s.Registration.Kind + "; ctl connect envoy -proxy-id does"
+		problem = "the built-in proxy does not support service kind " + s.Registration.Kind + "; use `ctl connect envoy -proxy-id` instead"
 	case s.Registration.Kind != api.KindConnectProxy && s.Gateway == nil:
-		problem = "the configuration of the gateway has not been read yet"
+		problem = "the gateway configuration has not been loaded yet"
 	}
 	if problem != "" {
 		p.ports.reconcile(ctx, nil)
-		p.c.Logger.Warn("the proxy accepts no connections", logging.KeyReason, problem)
+		p.c.Logger.Warn("proxy is not accepting connections", logging.KeyReason, problem)
 		// New intentions could no longer close inbound connections. Outbound ones are checked by the upstream's proxy.
 		p.abortSessions(func(s *session) bool { return s.in != nil })
 		return
@@ -192,7 +192,7 @@ func (p *Proxy) applySnapshot(ctx context.Context, s *proxycfg.Snapshot) {
 func (p *Proxy) mapListenAddressesTo(r *proxycfg.Registration, handler connHandler) map[address]connHandler {
 	all, invalid := r.ListenAddresses()
 	if len(invalid) > 0 {
-		p.c.Logger.Error("settings in proxy.config are invalid; ignoring them", "proxy", r.ID, "settings", strings.Join(invalid, ", "))
+		p.c.Logger.Error("ignoring invalid settings in proxy.config", "proxy", r.ID, "settings", strings.Join(invalid, ", "))
 	}
 	wanted := map[address]connHandler{}
 	for _, a := range all {
@@ -206,7 +206,7 @@ func (p *Proxy) buildSidecarHandlers(cfg settings, s *proxycfg.Snapshot) map[add
 	wanted, names := map[address]connHandler{}, map[address]string{}
 	free := func(a address, name string) bool {
 		if other, exists := names[a]; exists {
-			p.c.Logger.Error("two parts of the proxy have the same address; change one of them", logging.KeyAddress, a.addr, "first", other, "second", name)
+			p.c.Logger.Error("two proxy listeners use the same address; change one of them", logging.KeyAddress, a.addr, "first", other, "second", name)
 			return false
 		}
 		names[a] = name
@@ -241,7 +241,7 @@ func (p *Proxy) buildSidecarHandlers(cfg settings, s *proxycfg.Snapshot) map[add
 // updateListeners opens the wanted listeners and closes all others.
 func (p *Proxy) updateListeners(ctx context.Context, wanted map[address]connHandler) {
 	p.ports.reconcile(ctx, wanted)
-	p.c.Logger.Debug("the proxy uses a new configuration")
+	p.c.Logger.Debug("applied new proxy configuration")
 }
 
 // getOrCreate reuses the server for an address, so that its listener stays open when settings change.

@@ -40,7 +40,7 @@ func newPair(t testing.TB) *pair {
 	p := &pair{testCA: newCA(t), db: newApplication(t), port: freePort(t)}
 	p.dbProxy = startSidecar(t, p.testCA, "db", p.db.port())
 	p.web = startSidecar(t, p.testCA, "web", freePort(t), withUpstreams(upstream(p.port, []proxycfg.Endpoint{instance(p.dbProxy.port)})))
-	p.dbProxy.waitForLog("the proxy accepts connections", 1)
+	p.dbProxy.waitForLog("proxy is listening", 1)
 	return p
 }
 
@@ -160,11 +160,11 @@ func TestIntentions(t *testing.T) {
 	p.dbProxy.updateSnapshot(withIntentions(true, "-web"))
 	expectClosed(t, web, true)
 	expectClosed(t, db, true)
-	p.dbProxy.waitForLog("closed connections that an intention now denies", 1)
+	p.dbProxy.waitForLog("closed connections that are now denied by an intention", 1)
 
 	rejected := connect(t, p.port)
 	expectClosed(t, rejected, true)
-	p.web.waitForLog("an intention may deny it", 1)
+	p.web.waitForLog("possibly because an intention denies it", 1)
 
 	p.dbProxy.updateSnapshot(withIntentions(false, "web"))
 	web, db = p.connect()
@@ -181,7 +181,7 @@ func TestIntentions(t *testing.T) {
 func TestL7IntentionsDenyConnections(t *testing.T) {
 	t.Parallel()
 	s := startSidecar(t, newCA(t), "db", freePort(t))
-	const warning = "connections are denied, because intentions have permissions or require JSON Web Tokens"
+	const warning = "denying connections because the built-in proxy cannot enforce L7 intentions"
 	token := func(s *proxycfg.Snapshot) {
 		s.Rules = &intention.Rules{Allow: true, Intentions: []intention.Intention{{
 			SourceName: "web", DestinationName: "db", Action: api.IntentionAllow,
@@ -253,7 +253,7 @@ func TestInstances(t *testing.T) {
 		s.Leaf = a.leaf(strings.Replace(serviceURI("db"), "/dc1/", "/dc2/", 1))
 	})
 	for _, s := range []*sidecar{good, second, impostor, otherDC} {
-		s.waitForLog("the proxy accepts connections", 1)
+		s.waitForLog("proxy is listening", 1)
 	}
 	port := freePort(t)
 	web := startSidecar(t, a, "web", freePort(t))
@@ -288,7 +288,7 @@ func TestInstances(t *testing.T) {
 		}
 		sendText(t, c, tt.want.next(), tt.name)
 	}
-	if n := web.log.count("no instance of the service is healthy"); n != 1 {
+	if n := web.log.count("the service has no healthy instances"); n != 1 {
 		t.Errorf("the reason is logged %d times, want 1", n)
 	}
 }
@@ -356,7 +356,7 @@ func TestListenersTrackSettings(t *testing.T) {
 	p.web.updateSnapshot(func(s *proxycfg.Snapshot) {
 		s.Upstreams = append(slices.Clip(s.Upstreams), upstream(p.web.port, instances))
 	})
-	p.web.waitForLog("two parts of the proxy have the same address", 1)
+	p.web.waitForLog("two proxy listeners use the same address", 1)
 
 	p.web.waitForLog(socket, 1)
 	c, err := net.Dial("unix", socket)
@@ -456,7 +456,7 @@ func TestApplicationThatDoesNotListen(t *testing.T) {
 	_ = p.db.Close()
 	expectClosed(t, connect(t, p.port), true)
 	expectClosed(t, connect(t, p.port), true)
-	if n := p.dbProxy.log.count("the application does not accept connections"); n != 1 {
+	if n := p.dbProxy.log.count("failed to connect to the local application"); n != 1 {
 		t.Errorf("logged %d times, want once", n)
 	}
 }
@@ -539,13 +539,13 @@ func TestNoValidConfiguration(t *testing.T) {
 	web, db := p.connect()
 	expectText(t, db, "hello")
 	p.web.state.Set(proxycfg.State{})
-	p.web.waitForLog("accepts no connections", 1)
+	p.web.waitForLog("proxy is not accepting connections", 1)
 	sendText(t, web, db, "open connections remain")
 	if c, err := net.Dial("tcp", "127.0.0.1:"+strconv.Itoa(p.port)); err == nil {
 		t.Errorf("the port of an upstream is still open: %v", c.Close())
 	}
 	p.dbProxy.state.Set(proxycfg.State{}) // for example, its certificate has expired
-	p.dbProxy.waitForLog("accepts no connections", 1)
+	p.dbProxy.waitForLog("proxy is not accepting connections", 1)
 	if c, err := net.Dial("tcp", "127.0.0.1:"+strconv.Itoa(p.dbProxy.port)); err == nil {
 		t.Errorf("the port for other proxies is still open: %v", c.Close())
 	}

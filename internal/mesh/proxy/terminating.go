@@ -125,9 +125,9 @@ func (g *terminatingGateway) serviceByServerName(name string) (externalService, 
 		return o, nil
 	}
 	if g.problemsLogged.recordIfNew(name) {
-		g.p.c.Logger.Warn("refused a connection, because the gateway does not lead to the service that the client names", "server_name", name)
+		g.p.c.Logger.Warn("rejected connection: the requested service is not linked to this gateway", "server_name", name)
 	}
-	return externalService{}, errors.New("the gateway knows no service with the server name " + name)
+	return externalService{}, errors.New("no linked service matches server name " + name)
 }
 
 // setExternalService points o at the instances of a service outside the mesh.
@@ -168,11 +168,11 @@ func (l *linkedService) loadTLSConfig() (*tls.Config, error) {
 	}
 	caPEM, err := os.ReadFile(l.CAFile)
 	if err != nil {
-		return nil, fmt.Errorf("read CAFile of the terminating gateway's entry: %w", err)
+		return nil, fmt.Errorf("read CAFile from the terminating-gateway config entry: %w", err)
 	}
 	c := &tls.Config{RootCAs: x509.NewCertPool(), ServerName: l.SNI, DynamicRecordSizingDisabled: true, MinVersion: tls.VersionTLS12}
 	if !c.RootCAs.AppendCertsFromPEM(caPEM) {
-		return nil, fmt.Errorf("CAFile of the terminating gateway's entry: %s contains no certificate in PEM format", l.CAFile)
+		return nil, fmt.Errorf("CAFile in the terminating-gateway config entry: no PEM certificates found in %s", l.CAFile)
 	}
 	if l.SNI == "" {
 		c.InsecureSkipVerify = true // there is no name to compare; VerifyConnection verifies the rest
@@ -183,7 +183,7 @@ func (l *linkedService) loadTLSConfig() (*tls.Config, error) {
 	if l.CertFile != "" {
 		cert, err := tls.LoadX509KeyPair(l.CertFile, l.KeyFile)
 		if err != nil {
-			return nil, fmt.Errorf("read CertFile and KeyFile of the terminating gateway's entry: %w", err)
+			return nil, fmt.Errorf("read CertFile and KeyFile from the terminating-gateway config entry: %w", err)
 		}
 		c.Certificates = []tls.Certificate{cert}
 	}

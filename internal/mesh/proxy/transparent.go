@@ -36,7 +36,8 @@ type transparentServer struct {
 type flow struct{ from, to string }
 
 // errRedirectLoop rejects a connection that the proxy dialed itself, which would otherwise loop forever.
-var errRedirectLoop = errors.New("the kernel redirects the proxy's own connections to this destination, which is not a service that may be called")
+var errRedirectLoop = errors.New("redirect loop: the destination is not an allowed upstream, and the kernel redirects the " +
+	"proxy's own connections to it back to the proxy")
 
 // transparentListenAddress returns where a transparent proxy accepts connections, if r is one.
 func transparentListenAddress(r *proxycfg.Registration) (address, bool) {
@@ -75,7 +76,7 @@ func (t *transparentServer) serve(ctx context.Context, l net.Listener) error {
 		s := t.p.addSession(c)
 		go func() {
 			if err := t.handleConn(s); err != nil {
-				t.p.c.Logger.Debug("closed a redirected connection", logging.KeyError, err)
+				t.p.c.Logger.Debug("closed redirected connection", logging.KeyError, err)
 				relay.Reset(c)
 				t.p.removeSession(s)
 			}
@@ -90,7 +91,7 @@ func (t *transparentServer) handleConn(s *session) error {
 		return err
 	}
 	if to.String() == s.accepted.LocalAddr().String() {
-		return errors.New("it was not redirected") // dialing its destination would loop back here
+		return errors.New("the connection was not redirected") // dialing its destination would loop back here
 	}
 	o, err := t.awaitUpstream(to.Addr())
 	if err != nil {
@@ -98,7 +99,7 @@ func (t *transparentServer) handleConn(s *session) error {
 	}
 	if o != nil {
 		if !o.handleConn(s) {
-			return errors.New("no instance of the service accepts connections")
+			return errors.New("no service instance is accepting connections")
 		}
 		return nil
 	}
@@ -157,7 +158,7 @@ func (t *transparentServer) awaitUpstream(to netip.Addr) (*outbound, error) {
 		case o != nil && o.endpointsFetched():
 			return o, nil
 		case service == "" && onlyMesh:
-			return nil, errors.New("the destination is outside the mesh, and MeshDestinationsOnly is set")
+			return nil, errors.New("the destination is outside the mesh and MeshDestinationsOnly is set")
 		case service == "":
 			return nil, nil
 		}
@@ -167,7 +168,7 @@ func (t *transparentServer) awaitUpstream(to netip.Addr) (*outbound, error) {
 		case <-t.p.dialCtx.Done():
 			return nil, context.Canceled
 		case <-deadline.C:
-			return nil, errors.New("the instances of " + service + " are not known")
+			return nil, errors.New("timed out discovering instances of " + service)
 		}
 	}
 }

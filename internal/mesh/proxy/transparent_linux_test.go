@@ -56,7 +56,7 @@ func TestIntegrationTransparent(t *testing.T) {
 		s.Virtual = &proxycfg.VirtualAddresses{Services: map[netip.Addr]string{virtual: "db"}}
 	})
 	web.waitForLog("address=127.0.0.1:15001", 1)
-	remote.waitForLog("the proxy accepts connections", 1)
+	remote.waitForLog("proxy is listening", 1)
 
 	first := dial(t, "240.0.0.7:3306")
 	needed, changed := web.needed.Watch()

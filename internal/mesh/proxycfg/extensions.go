@@ -25,8 +25,8 @@ func rejectRequiredExtensions(proxyKind string, extensions []entry.EnvoyExtensio
 			target = api.KindConnectProxy
 		}
 		if x.Required && target == proxyKind {
-			return fmt.Errorf("all traffic is denied, because ctl does not apply the required Envoy extension %s: "+
-				"remove it from service-defaults, proxy-defaults or the registration", x.Name)
+			return fmt.Errorf("denying all traffic because ctl does not support the required Envoy extension %s; remove it "+
+				"from service-defaults, proxy-defaults or the service registration", x.Name)
 		}
 	}
 	return nil

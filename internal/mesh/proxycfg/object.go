@@ -218,7 +218,7 @@ func (k *objectKey) decodeResponse(body []byte) (any, error) {
 	case kindChain:
 		var resp struct{ Chain *discochain.Chain }
 		if _, err := decodeJSON(body, &resp); err != nil || resp.Chain == nil {
-			return nil, cmp.Or(err, failure.New(failure.Internal, "the response contains no discovery chain"))
+			return nil, cmp.Or(err, failure.New(failure.Internal, "missing discovery chain in the response"))
 		}
 		return resp.Chain, nil
 	case kindPeers:
@@ -294,7 +294,7 @@ func decodeRoots(body []byte) (*Roots, error) {
 	for _, root := range resp.Roots {
 		text := strings.TrimSpace(root.RootCert) + "\n"
 		if !r.Pool.AppendCertsFromPEM([]byte(text)) {
-			return nil, failure.Newf(failure.Internal, "the root certificate %s cannot be decoded", root.ID)
+			return nil, failure.Newf(failure.Internal, "cannot decode root certificate %s", root.ID)
 		}
 		if root.ID == resp.ActiveRootID {
 			r.PEM = text + r.PEM
@@ -303,7 +303,7 @@ func decodeRoots(body []byte) (*Roots, error) {
 		}
 	}
 	if r.PEM == "" {
-		return nil, failure.New(failure.Unavailable, "the certificate authority has no root yet")
+		return nil, failure.New(failure.Unavailable, "the cluster CA has no root certificate yet")
 	}
 	return r, nil
 }

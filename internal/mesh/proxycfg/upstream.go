@@ -133,7 +133,7 @@ func (w *Watcher) buildUpstream(ctx context.Context, s *Snapshot, id upstreamID,
 	if equal && u.equal(last.upstream) {
 		u = last.upstream
 	} else if isPermanentAPIError(u.Err) && (last == nil || !sameError(u.Err, last.upstream.Err)) {
-		w.c.Logger.Warn("the configuration of an upstream cannot be updated; will retry",
+		w.c.Logger.Warn("failed to update upstream configuration, will retry",
 			"proxy", w.c.ID, logging.KeyService, u.DestinationName, logging.KeyError, u.Err, "usable", u.Chain != nil || len(u.Endpoints) > 0)
 	}
 	w.building.upstream = u
@@ -141,7 +141,7 @@ func (w *Watcher) buildUpstream(ctx context.Context, s *Snapshot, id upstreamID,
 	return u
 }
 
-var errNotRead = failure.New(failure.Unavailable, "the upstream has not been read yet")
+var errNotRead = failure.New(failure.Unavailable, "the upstream configuration has not been loaded yet")
 
 // isPermanentAPIError reports whether err is the response to a request that was processed. Unlike other errors, it can
 // persist until the configuration changes.

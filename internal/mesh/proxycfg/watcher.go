@@ -193,9 +193,9 @@ func (w *Watcher) recomputeAndPublish(ctx context.Context) time.Duration {
 func (w *Watcher) logErrorTransition(old, next State) {
 	switch log := w.c.Logger.With("proxy", w.c.ID); {
 	case next.Err != nil && (old.Err == nil || next.Snapshot == nil && old.Snapshot != nil || isPermanentAPIError(next.Err) && !sameError(next.Err, old.Err)):
-		log.Warn("the configuration of a proxy cannot be updated; will retry", logging.KeyError, next.Err, "usable", next.Snapshot != nil)
+		log.Warn("failed to update proxy configuration, will retry", logging.KeyError, next.Err, "usable", next.Snapshot != nil)
 	case next.Err == nil && old.Err != nil:
-		log.Info("the configuration of a proxy is updated again")
+		log.Info("proxy configuration updates resumed")
 	}
 }
 
@@ -226,7 +226,7 @@ func (w *Watcher) computeState(ctx context.Context, old *Snapshot) (State, time.
 	now := time.Now()
 	r, err := w.currentRegistration(ctx)
 	if err != nil {
-		err = fmt.Errorf("read the registration %s: %w", w.c.ID, err)
+		err = fmt.Errorf("read service registration %s: %w", w.c.ID, err)
 	}
 	due := w.trackDeregistrationGrace(now, failure.Is(err, failure.NotFound))
 	if r == nil || due < 0 {
@@ -242,7 +242,7 @@ func (w *Watcher) computeState(ctx context.Context, old *Snapshot) (State, time.
 	valid := s.Leaf.Certificate.Leaf.NotAfter.Sub(now)
 	if valid <= 0 {
 		if err == nil {
-			err = failure.New(failure.Unavailable, "the certificate has expired")
+			err = failure.New(failure.Unavailable, "the leaf certificate has expired")
 		}
 		return State{Err: err}, due
 	}
@@ -295,9 +295,9 @@ func (w *Watcher) buildSnapshot(ctx context.Context, r *registrationResponse, ol
 	s.Roots, err = watchAndGetLatest[Roots](ctx, w, objectKey{kind: kindRoots})
 	check("the root certificates", err)
 	s.Leaf, err = watchAndGetLatest[Leaf](ctx, w, objectKey{kind: kindLeaf, name: service})
-	check("the certificate of "+service, err)
+	check("the leaf certificate for "+service, err)
 	mesh, err := watchAndGetLatest[optionalEntry](ctx, w, objectKey{kind: kindConfigEntry, name: entry.KindMesh + "/" + entry.MeshName})
-	check("the settings of the mesh", err)
+	check("the mesh config entry", err)
 	complete := s.Roots != nil && s.Leaf != nil && mesh != nil
 	if mesh != nil {
 		s.Mesh, _ = mesh.entry.(*entry.Mesh)
@@ -314,7 +314,7 @@ func (w *Watcher) buildSnapshot(ctx context.Context, r *registrationResponse, ol
 	}
 	if r.Kind == api.KindConnectProxy && r.Proxy.Mode == api.ProxyModeTransparent {
 		s.Virtual, err = watchAndGetLatest[VirtualAddresses](ctx, w, objectKey{kind: kindVirtualAddresses, name: service})
-		check("the services that "+service+" may call", err)
+		check("the allowed upstreams of "+service, err)
 		complete = complete && s.Virtual != nil
 	}
 	w.last, w.upstreams = w.upstreams, map[upstreamID]*builtUpstream{}
@@ -326,7 +326,7 @@ func (w *Watcher) buildSnapshot(ctx context.Context, r *registrationResponse, ol
 	default:
 		w.addUpstreams(ctx, s)
 		if !represents {
-			check("the configuration of the gateway "+service, w.addGateway(ctx, s, old))
+			check("the configuration for gateway "+service, w.addGateway(ctx, s, old))
 		}
 	}
 	if !complete || old != nil && s.equal(old) {

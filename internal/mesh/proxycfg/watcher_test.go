@@ -361,11 +361,11 @@ func TestEachProblemIsLoggedOnce(t *testing.T) {
 			f.fail(path, failure.Unavailable, "no servers: "+path)
 			w.state()
 		}
-		logged("without servers", "cannot be updated")
+		logged("without servers", "failed to update")
 		for _, path := range paths {
 			f.set(path, before[path])
 		}
-		logged("with servers", "updated again")
+		logged("with servers", "updates resumed")
 		f.fail(apiChainPath, failure.Invalid, "detected circular reference")
 		logged("with an invalid chain", "service=api error=\"detected circular reference\" usable=true")
 	})

@@ -113,10 +113,10 @@ func decodeErrorDetail(detail []byte) (string, error) {
 
 func decodeBoundedString(value []byte) (string, error) {
 	if len(value) > maxNameBytes {
-		return "", fmt.Errorf("a name has %d bytes: it may have at most %d", len(value), maxNameBytes)
+		return "", fmt.Errorf("name is too long: %d bytes, the limit is %d", len(value), maxNameBytes)
 	}
 	if !utf8.Valid(value) {
-		return "", errors.New("a name is not valid UTF-8")
+		return "", errors.New("name is not valid UTF-8")
 	}
 	return string(value), nil
 }

@@ -187,7 +187,8 @@ func (s *Server) serveStream(ctx context.Context, d *streamState, receive func()
 		}
 	}
 	if !s.byToken.Acquire(secret, 1, maxStreamsPerToken) {
-		return status.Errorf(codes.ResourceExhausted, "the token has %d streams at this agent: use a token for each service", maxStreamsPerToken)
+		return status.Errorf(codes.ResourceExhausted, "this token has reached the limit of %d xDS streams on this agent; use "+
+			"a separate token for each service", maxStreamsPerToken)
 	}
 	defer s.byToken.Release(secret, 1)
 	node, first, err := receive()
@@ -195,10 +196,10 @@ func (s *Server) serveStream(ctx context.Context, d *streamState, receive func()
 		return err
 	}
 	if node.GetId() == "" {
-		return status.Error(codes.InvalidArgument, "the first request must contain node.id: that of the proxy's registration")
+		return status.Error(codes.InvalidArgument, "the first request must set node.id to the proxy's service ID")
 	}
 	if len(node.GetId()) > maxIDBytes {
-		return status.Errorf(codes.InvalidArgument, "node.id has %d bytes: it may have at most %d", len(node.GetId()), maxIDBytes)
+		return status.Errorf(codes.InvalidArgument, "node.id is too long: %d bytes, the limit is %d", len(node.GetId()), maxIDBytes)
 	}
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
@@ -291,7 +292,7 @@ func (c *streamHandler) run(ctx context.Context, first *request) error {
 
 func (c *streamHandler) handleRequest(r *request) error {
 	if names := c.updateSubscriptions(r); len(names) > 0 {
-		c.log.Warn("a proxy refuses resources; they are sent again after a change", "type", string(r.typ), "names", names, "reason", r.nackReason)
+		c.log.Warn("proxy rejected xDS resources; they will be resent after the next change", "type", string(r.typ), "names", names, "reason", r.nackReason)
 	}
 	if s := c.subscriptions[r.typ]; s != nil && len(s.names) > maxNames {
 		return status.Error(codes.ResourceExhausted, errTooManyNames.Error())

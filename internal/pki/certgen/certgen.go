@@ -78,7 +78,7 @@ type CA struct {
 // NewCA creates a CA with a new ECDSA P-256 key.
 func NewCA(o CAOptions) (*CA, error) {
 	if o.Validity <= 0 {
-		return nil, fmt.Errorf("an authority cannot be valid for only %v: use a longer time", o.Validity)
+		return nil, fmt.Errorf("invalid CA validity period %v: must be greater than zero", o.Validity)
 	}
 	key, keyPEM, err := generateKey()
 	if err != nil {
@@ -108,11 +108,11 @@ func NewCA(o CAOptions) (*CA, error) {
 	}
 	der, err := x509.CreateCertificate(rand.Reader, t, t, key.Public(), key)
 	if err != nil {
-		return nil, fmt.Errorf("create the authority: %w", err)
+		return nil, fmt.Errorf("create CA certificate: %w", err)
 	}
 	cert, err := x509.ParseCertificate(der)
 	if err != nil {
-		return nil, fmt.Errorf("parse the new authority: %w", err)
+		return nil, fmt.Errorf("parse new CA certificate: %w", err)
 	}
 	return &CA{Cert: cert, CertPEM: encodePEM("CERTIFICATE", der), KeyPEM: keyPEM, key: key}, nil
 }
@@ -121,21 +121,21 @@ func NewCA(o CAOptions) (*CA, error) {
 func LoadCA(certName string, certPEM []byte, keyName string, keyPEM []byte) (*CA, error) {
 	block, _ := pem.Decode(certPEM)
 	if block == nil || block.Type != "CERTIFICATE" {
-		return nil, fmt.Errorf("%s contains no certificate in PEM format", certName)
+		return nil, fmt.Errorf("%s does not contain a PEM certificate", certName)
 	}
 	cert, err := x509.ParseCertificate(block.Bytes)
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", certName, err)
 	}
 	if !cert.IsCA {
-		return nil, fmt.Errorf("%s is the certificate of %q, not of an authority: it cannot sign certificates", certName, cert.Subject.CommonName)
+		return nil, fmt.Errorf("%s (subject %q) is not a CA certificate and cannot sign certificates", certName, cert.Subject.CommonName)
 	}
 	key, err := ParseKey(keyPEM)
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", keyName, err)
 	}
 	if !KeyMatchesCert(key, cert) {
-		return nil, fmt.Errorf("%s is not the key of %s: use the two files that `ctl tls ca create` created together", keyName, certName)
+		return nil, fmt.Errorf("private key %s does not match certificate %s; use the pair of files created by `ctl tls ca create`", keyName, certName)
 	}
 	return &CA{Cert: cert, CertPEM: encodePEM("CERTIFICATE", block.Bytes), KeyPEM: keyPEM, key: key}, nil
 }
@@ -177,7 +177,7 @@ func (o Options) subjectAltNames() (dns []string, ips []net.IP) {
 // Issue creates a certificate with a new ECDSA P-256 key and returns both as PEM.
 func (a *CA) Issue(o Options) (certPEM, keyPEM []byte, err error) {
 	if o.Validity <= 0 {
-		return nil, nil, fmt.Errorf("a certificate cannot be valid for only %v: use a longer time", o.Validity)
+		return nil, nil, fmt.Errorf("invalid certificate validity period %v: must be greater than zero", o.Validity)
 	}
 	key, keyPEM, err := generateKey()
 	if err != nil {
@@ -261,7 +261,7 @@ func (a *CA) verifyIssued(cert *x509.Certificate) error {
 		return nil // tests create certificates outside the CA's validity period
 	}
 	if err != nil {
-		return fmt.Errorf("the authority %q cannot sign this certificate: %w", a.Cert.Subject.CommonName, err)
+		return fmt.Errorf("CA %q cannot sign this certificate: %w", a.Cert.Subject.CommonName, err)
 	}
 	return nil
 }
@@ -274,7 +274,7 @@ func ParseKey(keyPEM []byte) (crypto.Signer, error) {
 			continue
 		}
 		if block.Type == "ENCRYPTED PRIVATE KEY" || block.Headers["Proc-Type"] != "" {
-			return nil, errors.New("the private key is protected by a passphrase, which an agent cannot ask for: store it without one")
+			return nil, errors.New("passphrase-protected private keys are not supported; remove the passphrase from the key")
 		}
 		if key, err := x509.ParsePKCS8PrivateKey(block.Bytes); err == nil {
 			if s, ok := key.(crypto.Signer); ok {
@@ -287,12 +287,12 @@ func ParseKey(keyPEM []byte) (crypto.Signer, error) {
 		if key, err := x509.ParsePKCS1PrivateKey(block.Bytes); err == nil {
 			return key, nil
 		}
-		return nil, errors.New("the private key is damaged or of an unknown kind: RSA, ECDSA and Ed25519 keys can be used")
+		return nil, errors.New("the private key is corrupt or of an unsupported type; supported types are RSA, ECDSA and Ed25519")
 	}
 	if bytes.Contains(keyPEM, []byte("BEGIN CERTIFICATE")) {
-		return nil, errors.New("contains a certificate, not a private key in PEM format")
+		return nil, errors.New("expected a PEM private key, but found a certificate")
 	}
-	return nil, errors.New("contains no private key in PEM format")
+	return nil, errors.New("no PEM private key found")
 }
 
 func notBeforeOrDefault(from time.Time) time.Time {
@@ -305,11 +305,11 @@ func notBeforeOrDefault(from time.Time) time.Time {
 func generateKey() (*ecdsa.PrivateKey, []byte, error) {
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {
-		return nil, nil, fmt.Errorf("make a key: %w", err)
+		return nil, nil, fmt.Errorf("generate private key: %w", err)
 	}
 	der, err := x509.MarshalECPrivateKey(key)
 	if err != nil {
-		return nil, nil, fmt.Errorf("encode the key: %w", err)
+		return nil, nil, fmt.Errorf("encode private key: %w", err)
 	}
 	return key, encodePEM("EC PRIVATE KEY", der), nil
 }
@@ -317,7 +317,7 @@ func generateKey() (*ecdsa.PrivateKey, []byte, error) {
 func randomSerialNumber() (*big.Int, error) {
 	n, err := rand.Int(rand.Reader, new(big.Int).Lsh(big.NewInt(1), 127))
 	if err != nil {
-		return nil, fmt.Errorf("create a serial number: %w", err)
+		return nil, fmt.Errorf("generate serial number: %w", err)
 	}
 	return n.Add(n, big.NewInt(1)), nil // positive, as RFC 5280 requires
 }

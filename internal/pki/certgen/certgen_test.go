@@ -52,10 +52,10 @@ func TestIssue(t *testing.T) {
 		usages []string
 		role   string
 	}{
-		{"server", Options{Role: Server, Datacenter: "dc1", Domain: "consul."}, []string{"server.dc1.consul", "localhost"}, []string{"127.0.0.1"}, both, "server of datacenter dc1"},
-		{"server of one node", Options{Role: Server, Datacenter: "dc1", Domain: "consul", Node: "n1"}, []string{"server.dc1.consul", "n1.server.dc1.consul", "localhost"}, []string{"127.0.0.1"}, both, "server of datacenter dc1"},
-		{"client", Options{Role: Client, Datacenter: "dc2", Domain: "Example.COM", DNSNames: []string{"web"}, IPs: []net.IP{net.ParseIP("10.0.0.1")}}, []string{"client.dc2.example.com", "web", "localhost"}, []string{"10.0.0.1", "127.0.0.1"}, both, "client agent of datacenter dc2"},
-		{"command line", Options{Role: CLI, Datacenter: "dc1", Domain: "consul"}, []string{"cli.dc1.consul"}, []string{}, []string{"client"}, "command line in datacenter dc1"},
+		{"server", Options{Role: Server, Datacenter: "dc1", Domain: "consul."}, []string{"server.dc1.consul", "localhost"}, []string{"127.0.0.1"}, both, "server in datacenter dc1"},
+		{"server of one node", Options{Role: Server, Datacenter: "dc1", Domain: "consul", Node: "n1"}, []string{"server.dc1.consul", "n1.server.dc1.consul", "localhost"}, []string{"127.0.0.1"}, both, "server in datacenter dc1"},
+		{"client", Options{Role: Client, Datacenter: "dc2", Domain: "Example.COM", DNSNames: []string{"web"}, IPs: []net.IP{net.ParseIP("10.0.0.1")}}, []string{"client.dc2.example.com", "web", "localhost"}, []string{"10.0.0.1", "127.0.0.1"}, both, "client agent in datacenter dc2"},
+		{"command line", Options{Role: CLI, Datacenter: "dc1", Domain: "consul"}, []string{"cli.dc1.consul"}, []string{}, []string{"client"}, "CLI in datacenter dc1"},
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
@@ -106,12 +106,12 @@ func TestLoadCA(t *testing.T) {
 		want      string // "" is success
 	}{
 		{"its own two files", a.CertPEM, a.KeyPEM, ""},
-		{"the key of another", a.CertPEM, b.KeyPEM, "k is not the key of c"},
-		{"not an authority", leaf, leafKey, "not of an authority"},
-		{"files swapped", a.KeyPEM, a.CertPEM, "c contains no certificate"},
-		{"certificate twice", a.CertPEM, a.CertPEM, "k: contains a certificate, not a private key"},
-		{"nothing", nil, nil, "c contains no certificate"},
-		{"key of no kind", a.CertPEM, []byte("-----BEGIN PRIVATE KEY-----\nAAAA\n-----END PRIVATE KEY-----\n"), "damaged or of an unknown kind"},
+		{"the key of another", a.CertPEM, b.KeyPEM, "private key k does not match certificate c"},
+		{"not an authority", leaf, leafKey, "is not a CA certificate"},
+		{"files swapped", a.KeyPEM, a.CertPEM, "c does not contain a PEM certificate"},
+		{"certificate twice", a.CertPEM, a.CertPEM, "k: expected a PEM private key, but found a certificate"},
+		{"nothing", nil, nil, "c does not contain a PEM certificate"},
+		{"key of no kind", a.CertPEM, []byte("-----BEGIN PRIVATE KEY-----\nAAAA\n-----END PRIVATE KEY-----\n"), "corrupt or of an unsupported type"},
 		{"key behind a passphrase", a.CertPEM, []byte("-----BEGIN ENCRYPTED PRIVATE KEY-----\nAAAA\n-----END ENCRYPTED PRIVATE KEY-----\n"), "passphrase"},
 	}
 	for _, tt := range tests {
@@ -125,15 +125,15 @@ func TestLoadCA(t *testing.T) {
 }
 
 func TestRoles(t *testing.T) {
-	if got := describeRoles(&x509.Certificate{DNSNames: []string{"server.dc1.consul"}, ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth}}); !strings.Contains(got[0], "not both usages") {
+	if got := describeRoles(&x509.Certificate{DNSNames: []string{"server.dc1.consul"}, ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth}}); !strings.Contains(got[0], "lacks the serverAuth or clientAuth") {
 		t.Errorf("a server that may not be a client: %v", got)
 	}
-	if got := describeRoles(&x509.Certificate{DNSNames: []string{"www.example.com"}}); !strings.Contains(got[0], "no role") {
+	if got := describeRoles(&x509.Certificate{DNSNames: []string{"www.example.com"}}); !strings.Contains(got[0], "no agent role") {
 		t.Errorf("no role: %v", got)
 	}
 	for path, want := range map[string]string{
-		"/agent/client/dc/dc1/id/abc": "client agent abc of datacenter dc1", "/agent/server/dc/dc1": "server of datacenter dc1",
-		"/ns/default/dc/dc1/svc/web": "service web", "/else": "not an agent's",
+		"/agent/client/dc/dc1/id/abc": "client agent abc in datacenter dc1", "/agent/server/dc/dc1": "server in datacenter dc1",
+		"/ns/default/dc/dc1/svc/web": "service web", "/else": "(not an agent)",
 	} {
 		if got := describeSPIFFERole(path); !strings.Contains(got, want) {
 			t.Errorf("%s: %q", path, got)

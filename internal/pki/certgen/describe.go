@@ -76,7 +76,7 @@ func allowsExtKeyUsage(c *x509.Certificate, usage x509.ExtKeyUsage) bool {
 
 func describeRoles(c *x509.Certificate) []string {
 	if c.IsCA {
-		return []string{"authority: its key can sign any certificate of this cluster"}
+		return []string{"CA: its private key can sign any certificate for this cluster"}
 	}
 	all := []string{}
 	for _, u := range c.URIs {
@@ -93,21 +93,22 @@ func describeRoles(c *x509.Certificate) []string {
 		switch Role(role) {
 		case Server:
 			if allowsExtKeyUsage(c, x509.ExtKeyUsageServerAuth) && allowsExtKeyUsage(c, x509.ExtKeyUsageClientAuth) {
-				all = append(all, fmt.Sprintf("server of datacenter %s: can take part in Raft and answer agents (domain %s)", dc, domain))
+				all = append(all, fmt.Sprintf("server in datacenter %s: can participate in Raft and serve agent requests (domain %s)", dc, domain))
 			} else {
-				all = append(all, fmt.Sprintf("has the name of a server of datacenter %s, but not both usages a server needs", dc))
+				all = append(all, fmt.Sprintf("has a server name for datacenter %s, but lacks the serverAuth or clientAuth "+
+					"key usage that servers require", dc))
 			}
 		case Client:
-			all = append(all, fmt.Sprintf("client agent of datacenter %s: can send requests to servers, but not act as one", dc))
+			all = append(all, fmt.Sprintf("client agent in datacenter %s: can send requests to servers, but cannot act as a server", dc))
 			if node := ClientNodeName(c, dc, domain); node != "" {
-				all = append(all, fmt.Sprintf("node %s: can receive remote operations for it", node))
+				all = append(all, fmt.Sprintf("node %s: can receive remote operations for this node", node))
 			}
 		case CLI:
-			all = append(all, fmt.Sprintf("command line in datacenter %s: can send requests to agents over HTTPS", dc))
+			all = append(all, fmt.Sprintf("CLI in datacenter %s: can send requests to agents over HTTPS", dc))
 		}
 	}
 	if len(all) == 0 {
-		all = append(all, "no role of an agent: accepted only where any certificate of the authority is (without verify_server_hostname)")
+		all = append(all, "no agent role: only accepted where any certificate signed by the CA is trusted (verify_server_hostname disabled)")
 	}
 	return all
 }
@@ -116,13 +117,13 @@ func describeSPIFFERole(path string) string {
 	segments := strings.Split(strings.TrimPrefix(path, "/"), "/")
 	switch {
 	case len(segments) == 6 && segments[0] == "agent" && segments[1] == "client":
-		return fmt.Sprintf("client agent %s of datacenter %s, issued by the cluster's authority", segments[5], segments[3])
+		return fmt.Sprintf("client agent %s in datacenter %s, issued by the cluster CA", segments[5], segments[3])
 	case len(segments) == 4 && segments[0] == "agent" && segments[1] == "server":
-		return fmt.Sprintf("server of datacenter %s, issued by the cluster's authority", segments[3])
+		return fmt.Sprintf("server in datacenter %s, issued by the cluster CA", segments[3])
 	case len(segments) == 6 && segments[0] == "ns" && segments[4] == "svc":
-		return fmt.Sprintf("service %s of datacenter %s: can connect to services, not to agents", segments[5], segments[3])
+		return fmt.Sprintf("service %s in datacenter %s: can connect to services, but not to agents", segments[5], segments[3])
 	}
-	return "the identity " + path + ", which is not an agent's"
+	return "SPIFFE identity " + path + " (not an agent)"
 }
 
 func describePublicKey(c *x509.Certificate) string {

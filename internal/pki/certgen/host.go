@@ -12,15 +12,15 @@ import (
 func ValidateClientHostname(name string) error {
 	labels := strings.Split(strings.ToLower(name), ".")
 	if len(name) > 253 {
-		return fmt.Errorf("a host name has %d bytes, the limit is 253", len(name))
+		return fmt.Errorf("hostname is too long: %d bytes, the limit is 253", len(name))
 	}
 	for _, l := range labels {
 		if l == "" || len(l) > 63 || strings.Trim(l, "abcdefghijklmnopqrstuvwxyz0123456789-_") != "" {
-			return fmt.Errorf("%.300q is not a host name; wildcards are not allowed", name)
+			return fmt.Errorf("%.300q is not a valid hostname (wildcards are not allowed)", name)
 		}
 	}
 	if labels[0] == string(Server) || len(labels) > 1 && labels[1] == string(Server) {
-		return fmt.Errorf("the name %q identifies a server; a client agent cannot have it", name)
+		return fmt.Errorf("the name %q is reserved for servers and cannot be used by a client agent", name)
 	}
 	return nil
 }

@@ -93,18 +93,18 @@ func (i ID) Validate() error {
 		if i.Kind == Service {
 			return validateName("service", i.Name)
 		}
-		return validateName("node id", i.Name)
+		return validateName("node ID", i.Name)
 	case Server, MeshGateway:
 		return validateName("datacenter", i.Datacenter)
 	case TrustDomain:
 		return nil
 	}
-	return failure.New(failure.Invalid, "identity without a kind")
+	return failure.New(failure.Invalid, "missing identity kind")
 }
 
 func validateTrustDomain(d string) error {
 	if d == "" || len(d) > maxDomainBytes {
-		return failure.Newf(failure.Invalid, "trust domain of %d bytes: it must have 1 to %d", len(d), maxDomainBytes)
+		return failure.Newf(failure.Invalid, "invalid trust domain length %d: must be 1 to %d bytes", len(d), maxDomainBytes)
 	}
 	for _, c := range []byte(d) {
 		if c >= 'a' && c <= 'z' || c >= '0' && c <= '9' || c == '.' || c == '-' || c == '_' {
@@ -117,11 +117,12 @@ func validateTrustDomain(d string) error {
 
 func validateName(field, name string) error {
 	if name == "" || name == "." || name == ".." || len(name) > 255 {
-		return failure.Newf(failure.Invalid, "%s %q cannot stand in a certificate: it must have 1 to 255 bytes and be no dot", field, name)
+		return failure.Newf(failure.Invalid, "%s %q cannot be used in a certificate: the name must be 1 to 255 bytes long and "+
+			"cannot be \".\" or \"..\"", field, name)
 	}
 	for _, c := range []byte(name) {
 		if c < 0x20 || c == 0x7f || c == '/' || c == '*' || c == '\\' {
-			return failure.Newf(failure.Invalid, "%s %q cannot stand in a certificate: %q may not be in its name", field, name, c)
+			return failure.Newf(failure.Invalid, "%s %q cannot be used in a certificate: the name must not contain %q", field, name, c)
 		}
 	}
 	return nil
@@ -131,7 +132,7 @@ func validateName(field, name string) error {
 func Parse(text string) (ID, error) {
 	i, err := parseNonCanonical(text)
 	if err == nil && i.String() != text {
-		err = failure.Newf(failure.Invalid, "it must be written as %q", i.String())
+		err = failure.Newf(failure.Invalid, "must be written as %q", i.String())
 	}
 	if err != nil {
 		return ID{}, failure.Newf(failure.Invalid, "identity %.200q: %w", text, err)
@@ -145,7 +146,7 @@ func parseNonCanonical(text string) (ID, error) {
 	}
 	rest, ok := strings.CutPrefix(text, "spiffe://")
 	if !ok {
-		return ID{}, failure.New(failure.Invalid, "does not begin with spiffe://")
+		return ID{}, failure.New(failure.Invalid, "must start with spiffe://")
 	}
 	domain, path, hasPath := strings.Cut(rest, "/")
 	i := ID{Kind: TrustDomain, TrustDomain: domain}
@@ -179,7 +180,7 @@ func parsePath(domain string, segments []string) (ID, error) {
 	case len(segments) == 4 && at(0, "gateway") && at(1, "mesh") && at(2, "dc"):
 		i.Kind, i.Datacenter = MeshGateway, segments[3]
 	default:
-		return ID{}, failure.New(failure.Invalid, "the path is not that of a service, agent, server or gateway")
+		return ID{}, failure.New(failure.Invalid, "the path does not identify a service, agent, server or gateway")
 	}
 	return i, nil
 }

@@ -46,57 +46,57 @@ func describeHandshakeError(err error) string {
 	case errors.As(err, &known):
 		return known.text
 	case errors.As(err, &unknownCA) && unknownCA.Cert != nil:
-		return fmt.Sprintf("its certificate (%s) is signed by an authority that this agent does not trust (%s): see ca_file", unknownCA.Cert.Subject, unknownCA.Cert.Issuer)
+		return fmt.Sprintf("the remote certificate (%s) is signed by a CA that this agent does not trust (%s); check ca_file", unknownCA.Cert.Subject, unknownCA.Cert.Issuer)
 	case errors.As(err, &invalid):
 		return describeInvalidCert(invalid)
 	case errors.As(err, &host) && host.Certificate != nil:
-		return fmt.Sprintf("its certificate is for %s, not for %s", formatCertNames(host.Certificate), host.Host)
+		return fmt.Sprintf("the remote certificate is valid for %s, not %s", formatCertNames(host.Certificate), host.Host)
 	case errors.As(err, &record):
-		return "it does not use TLS on this port"
+		return "the remote side is not using TLS on this port"
 	}
 	switch text := err.Error(); {
 	case strings.Contains(text, "client didn't provide a certificate"):
-		return "it presents no certificate, and verify_incoming requires one"
+		return "the client did not present a certificate, but verify_incoming requires one"
 	case strings.Contains(text, "failed to verify certificate: x509: "):
 		return describeVerifyFailure(text)
 	case strings.Contains(text, "remote error: tls: certificate required"):
-		return "it requires a certificate from this agent, which has none: set cert_file and key_file"
+		return "the remote side requires a client certificate, but this agent has none; set cert_file and key_file"
 	case strings.Contains(text, "remote error: tls: unknown certificate authority"):
-		return "it refuses this agent's certificate: it does not trust the authority that signed it"
+		return "the remote side does not trust the CA that signed this agent's certificate"
 	case strings.Contains(text, "remote error: tls: expired certificate"):
-		return "it refuses this agent's certificate as expired or not yet valid"
+		return "the remote side rejected this agent's certificate as expired or not yet valid"
 	case strings.Contains(text, "remote error: tls: bad certificate"):
-		return "it refuses this agent's certificate: its log contains the reason"
+		return "the remote side rejected this agent's certificate; check its log for the reason"
 	case strings.Contains(text, "remote error: tls: no application protocol"), strings.Contains(text, "unsupported application protocols"):
-		return "the two sides do not use the same protocol over TLS on this port"
+		return "the two sides could not agree on an application protocol (ALPN) on this port"
 	case strings.Contains(text, "remote error: tls: protocol version not supported"), strings.Contains(text, "client offered only unsupported versions"):
-		return "the two sides have no TLS version in common: see tls_min_version"
+		return "the two sides have no TLS version in common; check tls_min_version"
 	case errors.Is(err, os.ErrDeadlineExceeded), strings.Contains(text, "i/o timeout"):
 		return "the TLS handshake timed out"
 	case errors.Is(err, io.EOF), errors.Is(err, syscall.ECONNRESET):
-		return "it closed the connection during the TLS handshake: it may not use TLS on this port, or be stopping"
+		return "the remote side closed the connection during the TLS handshake; it may be shutting down or not using TLS on this port"
 	}
 	return ""
 }
 
 func describeInvalidCert(e x509.CertificateInvalidError) string {
-	who := "its certificate"
+	who := "the remote certificate"
 	if e.Cert != nil {
-		who = fmt.Sprintf("its certificate (%s)", e.Cert.Subject)
+		who = fmt.Sprintf("the remote certificate (%s)", e.Cert.Subject)
 	}
 	switch e.Reason {
 	case x509.Expired:
 		if e.Cert != nil && strings.Contains(e.Detail, "before") {
-			return fmt.Sprintf("%s is not yet valid: it becomes valid on %s; compare the clocks", who, formatTimestamp(e.Cert.NotBefore))
+			return fmt.Sprintf("%s is not valid until %s; check that the clocks are in sync", who, formatTimestamp(e.Cert.NotBefore))
 		}
 		if e.Cert != nil {
 			return fmt.Sprintf("%s expired on %s", who, formatTimestamp(e.Cert.NotAfter))
 		}
 	case x509.IncompatibleUsage:
-		return who + " may not be used for this side of a connection (extended key usage)"
+		return who + " lacks the extended key usage required for its side of the connection"
 	default: // Go's message is clear enough
 	}
-	return fmt.Sprintf("%s cannot be used: %s", who, e.Error())
+	return fmt.Sprintf("%s is invalid: %s", who, e.Error())
 }
 
 // describeVerifyFailure explains a failed verification for which only the standard library's message is available, as
@@ -106,13 +106,13 @@ func describeVerifyFailure(text string) string {
 	_, before, early := strings.Cut(text, " is before ")
 	switch {
 	case strings.Contains(text, "signed by unknown authority"):
-		return "its certificate is signed by an authority that this agent does not trust: see ca_file"
+		return "the remote certificate is signed by a CA that this agent does not trust; check ca_file"
 	case expired:
-		return "its certificate expired on " + after
+		return "the remote certificate expired on " + after
 	case early:
-		return "its certificate is not yet valid: it becomes valid on " + before + "; compare the clocks"
+		return "the remote certificate is not valid until " + before + "; check that the clocks are in sync"
 	case strings.Contains(text, "incompatible key usage"):
-		return "its certificate may not be used for this side of a connection (extended key usage)"
+		return "the remote certificate lacks the extended key usage required for its side of the connection"
 	}
 	return ""
 }
@@ -127,7 +127,7 @@ func formatCertNames(c *x509.Certificate) string {
 		all = append(all, u.String())
 	}
 	if len(all) == 0 {
-		return "no name at all"
+		return "no names"
 	}
 	return strings.Join(all, ", ")
 }

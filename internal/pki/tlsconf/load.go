@@ -66,7 +66,7 @@ func (l loader) load(s Settings) (m certBundle, warnings []string, err error) {
 	}
 	for _, c := range m.roots {
 		if l.now.After(c.NotAfter) {
-			warnings = append(warnings, fmt.Sprintf("%s: the authority %q expired on %s: certificates it signed are refused", l.name, c.Subject, formatTimestamp(c.NotAfter)))
+			warnings = append(warnings, fmt.Sprintf("%s: CA certificate %q expired on %s; certificates signed by it will be rejected", l.name, c.Subject, formatTimestamp(c.NotAfter)))
 		}
 	}
 	if s.HasCertificate() {
@@ -92,7 +92,7 @@ func (l loader) readFile(settingName, file string) ([]byte, error) {
 
 func (l loader) wrapReadError(settingName string, err error) error {
 	if errors.Is(err, fs.ErrPermission) {
-		return fmt.Errorf("%s.%s: %w; give the agent's user read permission", l.name, settingName, err)
+		return fmt.Errorf("%s.%s: %w; make the file readable by the user that runs the agent", l.name, settingName, err)
 	}
 	return fmt.Errorf("%s.%s: %w", l.name, settingName, err)
 }
@@ -116,7 +116,7 @@ func (l loader) listCAFiles(dir string) ([]string, error) {
 		}
 	}
 	if len(files) == 0 {
-		return nil, fmt.Errorf("%s.ca_path: %s contains no file; add the authorities' certificates, in PEM format", l.name, dir)
+		return nil, fmt.Errorf("%s.ca_path: no files found in %s; add the CA certificates in PEM format", l.name, dir)
 	}
 	return files, nil
 }
@@ -128,11 +128,11 @@ func (l loader) parseCACerts(settingName, file string, data []byte) ([]*x509.Cer
 	case err != nil:
 		return nil, fmt.Errorf("%s.%s: %s: %w", l.name, settingName, file, err)
 	case len(certs) == 0:
-		return nil, fmt.Errorf("%s.%s: %s contains no certificate in PEM format%s", l.name, settingName, file, describeNonCertContent(data))
+		return nil, fmt.Errorf("%s.%s: %s does not contain a PEM certificate%s", l.name, settingName, file, describeNonCertContent(data))
 	}
 	for _, c := range certs {
 		if c.BasicConstraintsValid && !c.IsCA {
-			return nil, fmt.Errorf("%s.%s: %s contains the certificate of %q, which is not an authority; use the authority's certificate", l.name, settingName, file, c.Subject)
+			return nil, fmt.Errorf("%s.%s: %s contains a certificate for %q that is not a CA certificate; use the CA certificate instead", l.name, settingName, file, c.Subject)
 		}
 	}
 	return certs, nil
@@ -143,13 +143,13 @@ func describeNonCertContent(data []byte) string {
 	block, _ := pem.Decode(data)
 	switch {
 	case len(strings.TrimSpace(string(data))) == 0:
-		return ": it is empty"
+		return ": the file is empty"
 	case block == nil:
 		return "; if it is in DER format, convert it with openssl x509 -inform der"
 	case strings.HasSuffix(block.Type, "PRIVATE KEY"):
-		return ", but a private key: the two settings may be exchanged"
+		return ": found a private key instead; check whether the certificate and key settings are swapped"
 	}
-	return fmt.Sprintf(", but a %s", strings.ToLower(block.Type))
+	return fmt.Sprintf(": found a %s instead", strings.ToLower(block.Type))
 }
 
 func parsePEMCerts(data []byte) ([]*x509.Certificate, error) {
@@ -160,7 +160,7 @@ func parsePEMCerts(data []byte) ([]*x509.Certificate, error) {
 		}
 		c, err := x509.ParseCertificate(block.Bytes)
 		if err != nil {
-			return nil, fmt.Errorf("certificate %d is damaged: %w", len(certs)+1, err)
+			return nil, fmt.Errorf("certificate %d is corrupt: %w", len(certs)+1, err)
 		}
 		certs = append(certs, c)
 	}
@@ -171,9 +171,9 @@ func parsePEMCerts(data []byte) ([]*x509.Certificate, error) {
 func (l loader) loadKeyPair(certFile, keyFile string) (_ *tls.Certificate, certPEM, keyPEM []byte, err error) {
 	switch {
 	case certFile == "":
-		return nil, nil, nil, fmt.Errorf("%s.key_file is set, but %s.cert_file is not: both are needed", l.name, l.name)
+		return nil, nil, nil, fmt.Errorf("%s.key_file is set, but %s.cert_file is not; both are required", l.name, l.name)
 	case keyFile == "":
-		return nil, nil, nil, fmt.Errorf("%s.cert_file is set, but %s.key_file is not: both are needed", l.name, l.name)
+		return nil, nil, nil, fmt.Errorf("%s.cert_file is set, but %s.key_file is not; both are required", l.name, l.name)
 	}
 	if certPEM, err = l.readFile("cert_file", certFile); err != nil {
 		return nil, nil, nil, err
@@ -186,18 +186,19 @@ func (l loader) loadKeyPair(certFile, keyFile string) (_ *tls.Certificate, certP
 	case err != nil:
 		return nil, nil, nil, fmt.Errorf("%s.cert_file: %s: %w", l.name, certFile, err)
 	case len(chain) == 0:
-		return nil, nil, nil, fmt.Errorf("%s.cert_file: %s contains no certificate in PEM format%s", l.name, certFile, describeNonCertContent(certPEM))
+		return nil, nil, nil, fmt.Errorf("%s.cert_file: %s does not contain a PEM certificate%s", l.name, certFile, describeNonCertContent(certPEM))
 	}
 	key, err := certgen.ParseKey(keyPEM)
 	if err != nil {
 		return nil, nil, nil, fmt.Errorf("%s.key_file: %s: %w", l.name, keyFile, err)
 	}
 	if !certgen.KeyMatchesCert(key, chain[0]) {
-		return nil, nil, nil, fmt.Errorf("%s.key_file: %s is not the key of the certificate in %s (%s); use the two files that were created together",
+		return nil, nil, nil, fmt.Errorf("%s.key_file: %s does not match the certificate in %s (%s); use the key that was "+
+			"created with the certificate",
 			l.name, keyFile, certFile, chain[0].Subject)
 	}
 	if err := checkValidityPeriod(chain[0], l.now); err != nil {
-		return nil, nil, nil, fmt.Errorf("%s.cert_file: %s: the certificate %w; replace it with one that is valid now", l.name, certFile, err)
+		return nil, nil, nil, fmt.Errorf("%s.cert_file: %s: the certificate %w; replace it with a valid certificate", l.name, certFile, err)
 	}
 	pair := &tls.Certificate{PrivateKey: key, Leaf: chain[0]}
 	for _, c := range chain {
@@ -212,7 +213,7 @@ func checkValidityPeriod(c *x509.Certificate, now time.Time) error {
 	case now.After(c.NotAfter):
 		return fmt.Errorf("expired on %s", formatTimestamp(c.NotAfter))
 	case now.Before(c.NotBefore):
-		return fmt.Errorf("is not yet valid: it becomes valid on %s", formatTimestamp(c.NotBefore))
+		return fmt.Errorf("is not valid until %s", formatTimestamp(c.NotBefore))
 	}
 	return nil
 }

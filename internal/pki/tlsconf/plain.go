@@ -48,7 +48,8 @@ func (c *plainConn) explainEarlyClose(err error) error {
 		return err
 	}
 	if errors.Is(err, io.EOF) || errors.Is(err, syscall.ECONNRESET) || errors.Is(err, syscall.EPIPE) {
-		return &explainedError{"the server closed the connection without a response: it may require TLS, which this agent does not use (tls.internal_rpc.verify_outgoing)", err}
+		return &explainedError{"the server closed the connection without responding; it may require TLS, which is not enabled " +
+			"on this agent (see tls.internal_rpc.verify_outgoing)", err}
 	}
 	return err
 }

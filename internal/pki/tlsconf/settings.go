@@ -56,9 +56,9 @@ func ParseCipherSuites(list string) ([]uint16, error) {
 		i := slices.IndexFunc(all, func(s *tls.CipherSuite) bool { return s.Name == name })
 		switch {
 		case i < 0:
-			return nil, fmt.Errorf("unknown cipher suite %q; this program supports %s", name, strings.Join(selectableCipherSuiteNames(), ", "))
+			return nil, fmt.Errorf("unknown cipher suite %q; supported cipher suites are %s", name, strings.Join(selectableCipherSuiteNames(), ", "))
 		case slices.Equal(all[i].SupportedVersions, []uint16{tls.VersionTLS13}):
-			return nil, fmt.Errorf("the cipher suite %q belongs to TLS 1.3, whose suites cannot be selected: remove it", name)
+			return nil, fmt.Errorf("%q is a TLS 1.3 cipher suite, and those are not configurable; remove it", name)
 		}
 		ids = append(ids, all[i].ID)
 	}

@@ -136,18 +136,18 @@ func settingsIfServed(served bool, s Settings) Settings {
 // validateSettings checks the settings that depend on each other.
 func (s *Store) validateSettings() error {
 	rpc, https := s.cfg.InternalRPC, s.cfg.HTTPS
-	const nothing = "is set, but neither ca_file nor ca_path is: certificates cannot be verified; set one of them"
+	const nothing = "requires a CA to verify certificates; set ca_file or ca_path"
 	switch {
 	case s.cfg.Server && rpc.VerifyIncoming && !rpc.hasCA():
 		return fmt.Errorf("%s.verify_incoming %s", rpcName, nothing)
 	case s.cfg.Server && rpc.VerifyIncoming && !rpc.HasCertificate():
-		return fmt.Errorf("%s.verify_incoming is set, but cert_file and key_file are not: no agent could connect to this server; set them", rpcName)
+		return fmt.Errorf("%s.verify_incoming requires a server certificate, otherwise no agent can connect; set cert_file and key_file", rpcName)
 	case s.usesOutgoingTLS() && !rpc.hasCA():
 		return fmt.Errorf("%s %s", s.outgoingTLSSettingName(), nothing)
 	case s.cfg.SignsCerts && !rpc.HasCertificate():
-		return fmt.Errorf("auto_encrypt.allow_tls is set, but this server has no certificate: set %s.cert_file and key_file, or those of tls.defaults", rpcName)
+		return fmt.Errorf("auto_encrypt.allow_tls requires a server certificate; set cert_file and key_file in %s or tls.defaults", rpcName)
 	case s.cfg.ServesHTTPS && !https.HasCertificate() && !s.cfg.AutoEncrypt:
-		return fmt.Errorf("ports.https is on, but the agent has no certificate for it: set %s.cert_file and key_file, or those of tls.defaults", httpsName)
+		return fmt.Errorf("ports.https is enabled, but no certificate is configured; set cert_file and key_file in %s or tls.defaults", httpsName)
 	case s.cfg.ServesHTTPS && https.VerifyIncoming && !https.hasCA():
 		return fmt.Errorf("%s.verify_incoming %s", httpsName, nothing)
 	case s.cfg.GRPC.VerifyIncoming && !s.cfg.GRPC.hasCA():
@@ -208,7 +208,7 @@ func (s *Store) loadCertFiles(old *activeCerts, rpc, https, grpc Settings) (*act
 	}
 	if m := next.files[0]; m.cert != nil && next.fileRoots != nil {
 		if err := s.verifyChain(m.cert.Leaf, intermediatesOf(m.cert), next.fileRoots, x509.ExtKeyUsageAny, ""); err != nil {
-			s.log.Warn("the agent's certificate was not issued by its own authorities: agents with the same ca_file refuse it", "file", m.source, "error", ExplainError(err))
+			s.log.Warn("agent certificate is not signed by the configured CA; agents with the same ca_file will reject it", "file", m.source, "error", ExplainError(err))
 		}
 	}
 	return next, nil
@@ -231,14 +231,15 @@ func (s *Store) validateOwnServerCert(m certBundle) error {
 	}{{x509.ExtKeyUsageServerAuth, "server"}, {x509.ExtKeyUsageClientAuth, "client"}} {
 		used := s.cfg.InternalRPC.VerifyIncoming || u.usage == x509.ExtKeyUsageServerAuth
 		if used && len(leaf.ExtKeyUsage) > 0 && !slices.Contains(leaf.ExtKeyUsage, u.usage) && !slices.Contains(leaf.ExtKeyUsage, x509.ExtKeyUsageAny) {
-			return fmt.Errorf("%s.cert_file: %s: the certificate cannot be used as a TLS %s (extended key usage), which a server needs", rpcName, m.source, u.text)
+			return fmt.Errorf("%s.cert_file: %s: the certificate lacks the TLS %s authentication extended key usage, which servers require", rpcName, m.source, u.text)
 		}
 	}
 	if !s.cfg.InternalRPC.VerifyServerHostname {
 		return nil
 	}
 	if err := leaf.VerifyHostname(s.ServerName()); err != nil {
-		return fmt.Errorf("%s.cert_file: %s: the certificate is for %s, not for %s, as verify_server_hostname requires for a server; create one with ctl tls cert create -server -dc %s -domain %s",
+		return fmt.Errorf("%s.cert_file: %s: the certificate is valid for %s, but verify_server_hostname requires a server "+
+			"certificate for %s; create one with `ctl tls cert create -server -dc %s -domain %s`",
 			rpcName, m.source, formatCertNames(leaf), s.ServerName(), s.cfg.Datacenter, certgen.NormalizeDomain(s.cfg.Domain))
 	}
 	return nil
@@ -345,24 +346,24 @@ func (s *Store) verifyIncomingConn(st *activeCerts, c tls.ConnectionState) error
 		return err
 	}
 	if c.NegotiatedProtocol == ProtocolRaft && s.peersMustProveServerRole() && !id.Server {
-		return newNotServerError(c.PeerCertificates, s.ServerName(), "only servers take part in Raft")
+		return newNotServerError(c.PeerCertificates, s.ServerName(), "only servers can participate in Raft")
 	}
 	return nil
 }
 
 func newNotServerError(certs []*x509.Certificate, want, why string) error {
 	if len(certs) == 0 {
-		return &explainedError{text: "it presents no certificate; " + why, err: errRole}
+		return &explainedError{text: "the remote side did not present a certificate; " + why, err: errRole}
 	}
-	return &explainedError{text: fmt.Sprintf("its certificate is for %s, not for %s; %s", formatCertNames(certs[0]), want, why), err: errRole}
+	return &explainedError{text: fmt.Sprintf("the remote certificate is valid for %s, not %s; %s", formatCertNames(certs[0]), want, why), err: errRole}
 }
 
-var errRole = errors.New("tls: the certificate is not a server's")
+var errRole = errors.New("tls: not a server certificate")
 
 // verifyOutgoingConn decides whether to use an outgoing connection to a server.
 func (s *Store) verifyOutgoingConn(st *activeCerts, protocol string, c tls.ConnectionState) error {
 	if len(c.PeerCertificates) == 0 {
-		return errors.New("it presents no certificate")
+		return errors.New("the server did not present a certificate")
 	}
 	leaf, rest := c.PeerCertificates[0], c.PeerCertificates[1:]
 	roots := newCertPool(st.files[0].roots, st.clusterCAs)
@@ -382,7 +383,7 @@ func (s *Store) verifyOutgoingConn(st *activeCerts, protocol string, c tls.Conne
 		return newNotServerError(c.PeerCertificates, s.ServerName(), "a client agent cannot act as a server")
 	}
 	if c.NegotiatedProtocol != protocol {
-		return &explainedError{text: "it uses TLS, but is not the cluster port of an agent", err: errRole}
+		return &explainedError{text: "the remote side uses TLS, but this is not a ctl server RPC port", err: errRole}
 	}
 	return nil
 }
@@ -451,7 +452,7 @@ func (s *Store) identifyPeer(st *activeCerts, certs []*x509.Certificate, chains 
 		return u.Scheme == "spiffe" && strings.HasPrefix(u.Path, "/ns/") && strings.Contains(u.Path, "/svc/")
 	})
 	if service || p.AutoEncrypt && !client {
-		return p, &explainedError{text: fmt.Sprintf("its certificate is for %s: the cluster's authority issued it for a service, not for an agent", formatCertNames(leaf)), err: errRole}
+		return p, &explainedError{text: fmt.Sprintf("the remote certificate (%s) was issued by the cluster CA to a service, not to an agent", formatCertNames(leaf)), err: errRole}
 	}
 	if !client {
 		p.Node = certgen.ClientNodeName(leaf, s.cfg.Datacenter, s.cfg.Domain)
@@ -563,7 +564,7 @@ func (s *Store) DialerTo(datacenter, protocol string, dial DialFunc) DialFunc {
 	}
 	return func(ctx context.Context, addr string) (net.Conn, error) {
 		if s.cfg.AutoEncrypt && protocol != ProtocolSign && !s.hasCertificate() {
-			return nil, errors.New("this agent has no certificate yet: it is requesting one from the servers (auto_encrypt)")
+			return nil, errors.New("this agent is still waiting for a certificate from the servers (auto_encrypt)")
 		}
 		raw, err := dial(ctx, addr)
 		if err != nil {
@@ -577,9 +578,9 @@ func (s *Store) DialerTo(datacenter, protocol string, dial DialFunc) DialFunc {
 			if ctx.Err() != nil && errors.Is(err, ctx.Err()) {
 				err = fmt.Errorf("the TLS handshake timed out: %w", err)
 			} else {
-				s.failureLog.Log("could not open a TLS connection to a server", addr, err)
+				s.failureLog.Log("failed to open TLS connection to server", addr, err)
 			}
-			return nil, fmt.Errorf("TLS with the server at %s: %w", addr, ExplainError(err))
+			return nil, fmt.Errorf("TLS handshake with server %s: %w", addr, ExplainError(err))
 		}
 		return &outgoingConn{Conn: conn, addr: addr, failureLog: s.failureLog}, nil
 	}
@@ -615,7 +616,7 @@ func (c *outgoingConn) Read(b []byte) (int, error) {
 	n, err := c.Conn.Read(b)
 	if !c.receivedData {
 		if err != nil && strings.Contains(err.Error(), "remote error: tls:") {
-			c.failureLog.Log("a server refused this agent", c.addr, err)
+			c.failureLog.Log("server rejected this agent's TLS connection", c.addr, err)
 			err = ExplainError(err)
 		}
 		c.receivedData = n > 0
@@ -655,7 +656,7 @@ func (s *Store) PrepareReload(rpc, https, grpc Settings) (commit func(), err err
 		old, new Settings
 	}{{rpcName, old.rpc, rpc}, {httpsName, old.https, https}, {grpcName, old.grpc, grpc}} {
 		if b.old.HasCertificate() != b.new.HasCertificate() || b.old.hasCA() != b.new.hasCA() {
-			return nil, fmt.Errorf("%s: a reload cannot enable or disable TLS: restart the agent", b.name)
+			return nil, fmt.Errorf("%s: enabling or disabling TLS requires an agent restart, not a reload", b.name)
 		}
 	}
 	fresh, err := s.loadCertFiles(old, rpc, https, grpc)
@@ -684,7 +685,7 @@ func (s *Store) activateCerts(fresh *activeCerts) {
 	s.mu.Unlock()
 	if changed {
 		for _, c := range s.ownCertificates() {
-			s.log.Info("loaded a certificate", "file", c.source, "subject", c.cert.Leaf.Subject.String(), "until", formatTimestamp(c.cert.Leaf.NotAfter))
+			s.log.Info("loaded certificate", "file", c.source, "subject", c.cert.Leaf.Subject.String(), "expires", formatTimestamp(c.cert.Leaf.NotAfter))
 		}
 	}
 	select {

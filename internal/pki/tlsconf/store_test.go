@@ -180,32 +180,32 @@ func TestFilesThatCannotBeUsed(t *testing.T) {
 		{"no such key", set(func(s *Settings) { s.KeyFile = f.path("gone.pem") }), []string{"tls.internal_rpc.key_file", "gone.pem"}},
 		{"no such authority", set(func(s *Settings) { s.CAFile = f.path("gone.pem") }), []string{"tls.internal_rpc.ca_file", "gone.pem"}},
 		{"no such directory", set(func(s *Settings) { s.CAPath = f.path("gone") }), []string{"tls.internal_rpc.ca_path", "gone"}},
-		{"empty directory", set(func(s *Settings) { s.CAPath = f.path("none") }), []string{"tls.internal_rpc.ca_path", "none contains no file"}},
+		{"empty directory", set(func(s *Settings) { s.CAPath = f.path("none") }), []string{"tls.internal_rpc.ca_path", "no files found in", "none; add"}},
 		{"certificate without key", set(func(s *Settings) { s.KeyFile = "" }), []string{"cert_file is set", "key_file is not"}},
 		{"key without certificate", set(func(s *Settings) { s.CertFile = "" }), []string{"key_file is set", "cert_file is not"}},
-		{"empty file", set(func(s *Settings) { s.CertFile = f.path("empty.pem") }), []string{"empty.pem contains no certificate", "it is empty"}},
-		{"not PEM", set(func(s *Settings) { s.CAFile = f.path("text.pem") }), []string{"text.pem contains no certificate", "DER"}},
-		{"files exchanged", set(func(s *Settings) { s.CertFile, s.KeyFile = s.KeyFile, s.CertFile }), []string{"server-key.pem contains no certificate", "exchanged"}},
-		{"damaged certificate", set(func(s *Settings) { s.CertFile = f.path("broken.pem") }), []string{"broken.pem", "certificate 1 is damaged"}},
+		{"empty file", set(func(s *Settings) { s.CertFile = f.path("empty.pem") }), []string{"empty.pem does not contain a PEM certificate", "the file is empty"}},
+		{"not PEM", set(func(s *Settings) { s.CAFile = f.path("text.pem") }), []string{"text.pem does not contain a PEM certificate", "DER"}},
+		{"files exchanged", set(func(s *Settings) { s.CertFile, s.KeyFile = s.KeyFile, s.CertFile }), []string{"server-key.pem does not contain a PEM certificate", "swapped"}},
+		{"damaged certificate", set(func(s *Settings) { s.CertFile = f.path("broken.pem") }), []string{"broken.pem", "certificate 1 is corrupt"}},
 		{"key behind a passphrase", set(func(s *Settings) { s.KeyFile = f.path("locked-key.pem") }), []string{"locked-key.pem", "passphrase"}},
-		{"key of another", set(func(s *Settings) { s.KeyFile = f.path("client-key.pem") }), []string{"client-key.pem is not the key", "server.pem"}},
+		{"key of another", set(func(s *Settings) { s.KeyFile = f.path("client-key.pem") }), []string{"client-key.pem does not match the certificate", "server.pem"}},
 		{"expired", set(func(s *Settings) { *s = f.settings("old") }), []string{"old.pem", "expired on"}},
-		{"not yet valid", set(func(s *Settings) { *s = f.settings("early") }), []string{"early.pem", "not yet valid"}},
+		{"not yet valid", set(func(s *Settings) { *s = f.settings("early") }), []string{"early.pem", "is not valid until"}},
 		{"wrong host", set(func(s *Settings) { *s = f.settings("dc2") }), []string{"dc2.pem", "not for server.dc1.consul", "ctl tls cert create -server -dc dc1 -domain consul"}},
 		{"wrong role", set(func(s *Settings) { *s = f.settings("client") }), []string{"client.pem", "not for server.dc1.consul"}},
-		{"not for a TLS server", set(func(s *Settings) { *s = f.settings("cli") }), []string{"cli.pem", "cannot be used as a TLS server"}},
-		{"authority that is none", set(func(s *Settings) { s.CAFile = f.path("client.pem") }), []string{"client.pem", "not an authority"}},
-		{"nothing to verify with", set(func(s *Settings) { s.CAFile = "" }), []string{"tls.internal_rpc.verify_incoming", "neither ca_file nor ca_path"}},
-		{"nobody could connect", set(func(s *Settings) { s.CertFile, s.KeyFile = "", "" }), []string{"verify_incoming is set", "no agent could connect"}},
-		{"nothing to verify servers with", func(c *Config) { c.Server = false; c.InternalRPC.CAFile = "" }, []string{"verify_outgoing is set", "neither ca_file nor ca_path"}},
+		{"not for a TLS server", set(func(s *Settings) { *s = f.settings("cli") }), []string{"cli.pem", "lacks the TLS server authentication"}},
+		{"authority that is none", set(func(s *Settings) { s.CAFile = f.path("client.pem") }), []string{"client.pem", "not a CA certificate"}},
+		{"nothing to verify with", set(func(s *Settings) { s.CAFile = "" }), []string{"tls.internal_rpc.verify_incoming", "set ca_file or ca_path"}},
+		{"nobody could connect", set(func(s *Settings) { s.CertFile, s.KeyFile = "", "" }), []string{"verify_incoming requires a server certificate", "no agent can connect"}},
+		{"nothing to verify servers with", func(c *Config) { c.Server = false; c.InternalRPC.CAFile = "" }, []string{"verify_outgoing requires a CA", "set ca_file or ca_path"}},
 		{"nothing to verify servers' names with", func(c *Config) {
 			c.Server = false
 			c.InternalRPC.CAFile, c.InternalRPC.VerifyOutgoing = "", false
-		}, []string{"tls.internal_rpc.verify_server_hostname is set", "neither ca_file nor ca_path"}},
+		}, []string{"tls.internal_rpc.verify_server_hostname requires a CA", "set ca_file or ca_path"}},
 		{"nothing to verify servers with that give certificates", func(c *Config) {
 			c.Server, c.AutoEncrypt, c.InternalRPC = false, true, Settings{}
-		}, []string{"auto_encrypt.tls is set", "neither ca_file nor ca_path"}},
-		{"HTTPS without a certificate", func(c *Config) { c.HTTPS.CertFile, c.HTTPS.KeyFile = "", "" }, []string{"ports.https", "no certificate", "tls.https.cert_file"}},
+		}, []string{"auto_encrypt.tls requires a CA", "set ca_file or ca_path"}},
+		{"HTTPS without a certificate", func(c *Config) { c.HTTPS.CertFile, c.HTTPS.KeyFile = "", "" }, []string{"ports.https", "no certificate", "cert_file and key_file in tls.https"}},
 		{"HTTPS with nothing to verify with", func(c *Config) { c.HTTPS.CAFile = "" }, []string{"tls.https.verify_incoming"}},
 		{"HTTPS files", func(c *Config) { c.HTTPS = other.settings("gone") }, []string{"tls.https.cert_file", "gone.pem"}},
 		{"signing without a certificate", func(c *Config) { c.SignsCerts = true; c.InternalRPC = Settings{} }, []string{"auto_encrypt.allow_tls"}},
@@ -236,7 +236,7 @@ func TestUnreadableFile(t *testing.T) {
 	if os.Geteuid() == 0 {
 		t.Log("root reads everything: only the text is checked")
 		err := loader{name: "tls.https"}.wrapReadError("key_file", &os.PathError{Op: "open", Path: "x", Err: os.ErrPermission})
-		if !strings.Contains(err.Error(), "give the agent's user read permission") {
+		if !strings.Contains(err.Error(), "make the file readable by the user that runs the agent") {
 			t.Error(err)
 		}
 		return
@@ -245,7 +245,7 @@ func TestUnreadableFile(t *testing.T) {
 	if err := os.Chmod(f.path("server-key.pem"), 0); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := New(f.config()); err == nil || !strings.Contains(err.Error(), "give the agent's user read permission") {
+	if _, err := New(f.config()); err == nil || !strings.Contains(err.Error(), "make the file readable by the user that runs the agent") {
 		t.Errorf("got %v", err)
 	}
 }
@@ -259,7 +259,7 @@ func TestForeignCertificateIsWarnedOf(t *testing.T) {
 	if _, err := New(c); err != nil {
 		t.Fatal(err)
 	}
-	r.waitFor(t, "was not issued by its own authorities")
+	r.waitFor(t, "is not signed by the configured CA")
 }
 
 // runHandshake makes one TLS connection from client to server. It returns the error of each side and the
@@ -398,7 +398,7 @@ func TestChangedFilesAreNoticed(t *testing.T) {
 			runStore(t, s)
 			before, _, _, _ := runHandshake(t, s.IncomingConfig(), s.outgoingForTest(ProtocolRPC))
 			replace(f)
-			r.waitFor(t, "loaded a certificate")
+			r.waitFor(t, "loaded certificate")
 			if after, _, _, err := runHandshake(t, s.IncomingConfig(), s.outgoingForTest(ProtocolRPC)); err != nil || after == before {
 				t.Errorf("the old certificate is presented: %v", err)
 			}
@@ -407,11 +407,11 @@ func TestChangedFilesAreNoticed(t *testing.T) {
 				t.Fatal(err)
 			}
 			f.writeFile("server.pem", []byte("broken"))
-			r.waitFor(t, "the previous certificates stay active")
+			r.waitFor(t, "still using the previous certificates")
 			if _, _, _, err := runHandshake(t, s.IncomingConfig(), s.outgoingForTest(ProtocolRPC)); err != nil {
 				t.Errorf("after a bad file: %v", err)
 			}
-			if !strings.Contains(r.String(), "server.pem contains no certificate") {
+			if !strings.Contains(r.String(), "server.pem does not contain a PEM certificate") {
 				t.Errorf("the log does not say what is wrong:\n%s", r)
 			}
 			f.writeFile("server.pem", good)
@@ -468,7 +468,7 @@ func TestSwappedDirectoryIsNoticed(t *testing.T) {
 	before, _, _, _ := runHandshake(t, s.IncomingConfig(), s.outgoingForTest(ProtocolRPC))
 	version("..2")
 	link("..2", "..data")
-	r.waitFor(t, "loaded a certificate")
+	r.waitFor(t, "loaded certificate")
 	if after, _, _, err := runHandshake(t, s.IncomingConfig(), s.outgoingForTest(ProtocolRPC)); err != nil || after == before {
 		t.Errorf("the old certificate is presented: %v", err)
 	}
@@ -576,11 +576,11 @@ func TestAutoEncryptCertificates(t *testing.T) {
 		t.Errorf("asking for a certificate: %v, %v", serverErr, clientErr)
 	}
 	client.SetAutoEncryptCert(issueAutoEncryptCert(t, cluster, "spiffe://x.consul/ns/default/dc/dc1/svc/web"), clusterCAs)
-	if _, _, serverErr, _ := runHandshake(t, server.IncomingConfig(), client.outgoingForTest(ProtocolRPC)); serverErr == nil || !strings.Contains(ExplainError(serverErr).Error(), "for a service, not for an agent") {
+	if _, _, serverErr, _ := runHandshake(t, server.IncomingConfig(), client.outgoingForTest(ProtocolRPC)); serverErr == nil || !strings.Contains(ExplainError(serverErr).Error(), "to a service, not to an agent") {
 		t.Errorf("a service's certificate: %v", serverErr)
 	}
 	client.SetAutoEncryptCert(issueAutoEncryptCert(t, cluster, agentURI, "server.dc1.consul"), clusterCAs)
-	if _, _, serverErr, _ := runHandshake(t, server.IncomingConfig(), client.outgoingForTest(ProtocolRaft)); serverErr == nil || !strings.Contains(ExplainError(serverErr).Error(), "only servers take part in Raft") {
+	if _, _, serverErr, _ := runHandshake(t, server.IncomingConfig(), client.outgoingForTest(ProtocolRaft)); serverErr == nil || !strings.Contains(ExplainError(serverErr).Error(), "only servers can participate in Raft") {
 		t.Errorf("a client agent under the name of a server, in Raft: %v", serverErr)
 	}
 	// The same certificate on the accepting side.
@@ -612,9 +612,9 @@ func TestFileCACanBeClusterCA(t *testing.T) {
 				}
 			}
 			for _, c := range []struct{ uri, protocol, want string }{
-				{"spiffe://x.consul/ns/default/dc/dc1/svc/web", ProtocolRPC, "for a service, not for an agent"},
-				{"spiffe://x.consul/ns/default/dc/dc1/svc/web", ProtocolRaft, "for a service, not for an agent"},
-				{"spiffe://x.consul/agent/client/dc/dc1/id/abc", ProtocolRaft, "only servers take part in Raft"},
+				{"spiffe://x.consul/ns/default/dc/dc1/svc/web", ProtocolRPC, "to a service, not to an agent"},
+				{"spiffe://x.consul/ns/default/dc/dc1/svc/web", ProtocolRaft, "to a service, not to an agent"},
+				{"spiffe://x.consul/agent/client/dc/dc1/id/abc", ProtocolRaft, "only servers can participate in Raft"},
 			} {
 				pair := issueAutoEncryptCert(t, f.ca, c.uri, "server.dc1.consul")
 				bad := s.outgoingForTest(c.protocol).Clone()
@@ -666,10 +666,10 @@ func TestStdlibErrorsAreExplained(t *testing.T) {
 		now   time.Time
 		want  string
 	}{
-		{"another authority", own, none, at, "its certificate is signed by an authority that this agent does not trust: see ca_file"},
-		{"expired", own, roots, own.NotAfter.Add(time.Hour), "its certificate expired on " + formatTimestamp(own.NotAfter)},
-		{"not yet valid", own, roots, own.NotBefore.Add(-time.Hour), "its certificate is not yet valid: it becomes valid on " + formatTimestamp(own.NotBefore) + "; compare the clocks"},
-		{"for another side", cli, roots, at, "its certificate may not be used for this side of a connection (extended key usage)"},
+		{"another authority", own, none, at, "the remote certificate is signed by a CA that this agent does not trust; check ca_file"},
+		{"expired", own, roots, own.NotAfter.Add(time.Hour), "the remote certificate expired on " + formatTimestamp(own.NotAfter)},
+		{"not yet valid", own, roots, own.NotBefore.Add(-time.Hour), "the remote certificate is not valid until " + formatTimestamp(own.NotBefore) + "; check that the clocks are in sync"},
+		{"for another side", cli, roots, at, "the remote certificate lacks the extended key usage required for its side of the connection"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			_, err := c.leaf.Verify(x509.VerifyOptions{Roots: c.roots, CurrentTime: c.now, KeyUsages: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth}})

@@ -44,7 +44,7 @@ func (s *Store) Run(ctx context.Context, ready func()) error {
 		case <-events:
 			debounce.Reset(debounceDelay)
 		case err := <-errs:
-			s.log.Warn("certificate files cannot be watched; they are read every "+pollInterval.String(), "error", err)
+			s.log.Warn("failed to watch certificate files, falling back to polling every "+pollInterval.String(), "error", err)
 		case <-debounce.C:
 			s.reloadFiles()
 		case <-poll.C:
@@ -67,7 +67,7 @@ func (s *Store) newFileWatcher() (<-chan fsnotify.Event, <-chan error, func([]st
 	}
 	w, err := fsnotify.NewWatcher()
 	if err != nil {
-		s.log.Warn("certificate files cannot be watched; they are read every "+pollInterval.String(), "error", err)
+		s.log.Warn("failed to watch certificate files, falling back to polling every "+pollInterval.String(), "error", err)
 		return nil, nil, func([]string) {}, func() {}
 	}
 	watch := func(dirs []string) {
@@ -78,7 +78,7 @@ func (s *Store) newFileWatcher() (<-chan fsnotify.Event, <-chan error, func([]st
 		}
 		for _, dir := range dirs {
 			if err := w.Add(dir); err != nil {
-				s.log.Warn("certificate files cannot be watched; they are read every "+pollInterval.String(), "dir", dir, "error", err)
+				s.log.Warn("failed to watch certificate files, falling back to polling every "+pollInterval.String(), "dir", dir, "error", err)
 			}
 		}
 	}
@@ -144,7 +144,7 @@ func (s *Store) reloadFiles() {
 		s.lastErr = err
 		s.mu.Unlock()
 		if isNewError {
-			s.log.Error("the changed certificate files are invalid; the previous certificates stay active", "error", err)
+			s.log.Error("updated certificate files are invalid, still using the previous certificates", "error", err)
 		}
 		return
 	}
@@ -152,7 +152,7 @@ func (s *Store) reloadFiles() {
 	recovered := s.lastErr != nil
 	s.mu.Unlock()
 	if recovered && !fresh.filesDiffer(st) {
-		s.log.Info("the certificate files are valid again and match the active certificates")
+		s.log.Info("certificate files are valid again and match the certificates in use")
 	}
 	if recovered || fresh.filesDiffer(st) {
 		s.activateCerts(fresh)
@@ -171,9 +171,9 @@ func (s *Store) warnIfExpiring() {
 		ahead := min(expiryWarnWindow, leaf.NotAfter.Sub(leaf.NotBefore)/3)
 		switch left := leaf.NotAfter.Sub(now); {
 		case left <= 0:
-			s.log.Error("the agent's certificate has expired: others refuse it; replace the file", "file", m.source, "expired", formatTimestamp(leaf.NotAfter))
+			s.log.Error("agent certificate has expired and will be rejected; replace the certificate file", "file", m.source, "expired", formatTimestamp(leaf.NotAfter))
 		case left < ahead:
-			s.log.Warn("the agent's certificate expires soon: replace the file, which the agent then loads", "file", m.source, "until", formatTimestamp(leaf.NotAfter), "left", left.Round(time.Minute))
+			s.log.Warn("agent certificate expires soon; replace the file and the agent will reload it automatically", "file", m.source, "expires", formatTimestamp(leaf.NotAfter), "remaining", left.Round(time.Minute))
 		}
 	}
 }

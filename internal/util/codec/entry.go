@@ -25,7 +25,7 @@ func EncodeEntry(typ uint8, m Message) ([]byte, error) {
 // deterministic.
 func DecodeEntry(data []byte) (Entry, error) {
 	if len(data) == 0 {
-		return Entry{}, failure.New(failure.Invalid, "log entry without a command type")
+		return Entry{}, failure.New(failure.Invalid, "log entry is missing its command type")
 	}
 	return Entry{Type: data[0], Body: data[1:]}, nil
 }

@@ -114,7 +114,7 @@ func (l *Listener) Accept() (net.Conn, error) {
 			return NewConn(conn, release), nil
 		}
 		from, _ := tcpAddrIP(conn.RemoteAddr()) // non-TCP connections are not limited
-		l.Logger.Warn("connection refused: too many from this address", "from", from, "limit", l.Limiter.Limit())
+		l.Logger.Warn("rejected connection: too many connections from this address", "from", from, "limit", l.Limiter.Limit())
 		if l.Reject == nil {
 			_ = conn.Close() // the client will retry
 		} else {

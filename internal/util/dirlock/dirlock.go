@@ -50,7 +50,7 @@ func Acquire(dir string) (*Lock, error) {
 			return nil, fmt.Errorf("lock data directory %s: %w", dir, err)
 		}
 		return nil, failure.Newf(failure.Conflict,
-			"data directory %s is held by %s: stop it, or give this agent another data_dir", dir, holder)
+			"data directory %s is locked by %s; stop that process, or use a different data_dir for this agent", dir, holder)
 	}
 	if err := writeHolderPID(f); err != nil {
 		_ = f.Close() // releases the lock

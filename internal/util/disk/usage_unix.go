@@ -12,7 +12,7 @@ import (
 func UsageOf(path string) (Usage, error) {
 	var s unix.Statfs_t
 	if err := unix.Statfs(path, &s); err != nil {
-		return Usage{}, fmt.Errorf("describe the file system of %s: %w", path, err)
+		return Usage{}, fmt.Errorf("get file system usage for %s: %w", path, err)
 	}
 	size := uint64(s.Bsize)
 	return Usage{

@@ -11,12 +11,12 @@ import (
 func UsageOf(path string) (Usage, error) {
 	name, err := windows.UTF16PtrFromString(path)
 	if err != nil {
-		return Usage{}, fmt.Errorf("describe the volume of %s: %w", path, err)
+		return Usage{}, fmt.Errorf("get volume usage for %s: %w", path, err)
 	}
 	var u Usage
 	var free uint64
 	if err := windows.GetDiskFreeSpaceEx(name, &u.Free, &u.Total, &free); err != nil {
-		return Usage{}, fmt.Errorf("describe the volume of %s: %w", path, err)
+		return Usage{}, fmt.Errorf("get volume usage for %s: %w", path, err)
 	}
 	u.Used = u.Total - min(u.Total, free)
 	return u, nil

@@ -26,7 +26,7 @@ type CorruptionError struct {
 
 // Error implements error.
 func (d *CorruptionError) Error() string {
-	s := "damaged " + d.Path
+	s := "corrupt " + d.Path
 	if d.Index > 0 {
 		s += fmt.Sprintf(" at index %d", d.Index)
 	}
@@ -98,11 +98,11 @@ func Read(path string) ([]byte, error) {
 		return nil, err
 	}
 	if len(b) < len(magic)+sumSize || !bytes.HasPrefix(b, []byte(magic)) {
-		return nil, &CorruptionError{Path: path, Reason: "truncated, or not a file of ctl"}
+		return nil, &CorruptionError{Path: path, Reason: "truncated or not written by ctl"}
 	}
 	body, sum := b[:len(b)-sumSize], b[len(b)-sumSize:]
 	if crc32.Checksum(body, CRC32CTable()) != binary.LittleEndian.Uint32(sum) {
-		return nil, &CorruptionError{Path: path, Reason: "checksum does not match"}
+		return nil, &CorruptionError{Path: path, Reason: "checksum mismatch"}
 	}
 	return body[len(magic):], nil
 }

@@ -85,7 +85,7 @@ func ValidateNames(list string) error {
 	}
 	for name := range strings.SplitSeq(list, ",") {
 		if !slices.Contains(Names(), name) {
-			return fmt.Errorf("unknown failpoint %q; the failpoints are %s", name, strings.Join(Names(), ", "))
+			return fmt.Errorf("unknown failpoint %q; valid failpoints are %s", name, strings.Join(Names(), ", "))
 		}
 	}
 	return nil

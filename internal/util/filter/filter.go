@@ -117,7 +117,7 @@ func compileNode(row reflect.Type, e grammar.Expression) (predicate, error) {
 	case *grammar.MatchExpression:
 		return compileMatch(row, e)
 	default:
-		return nil, fmt.Errorf("the quantifiers any and all are not supported")
+		return nil, fmt.Errorf("the \"any\" and \"all\" quantifiers are not supported")
 	}
 }
 

@@ -55,7 +55,7 @@ func equalOperator(raw string) operator {
 			want, err := strconv.ParseFloat(raw, t.Bits())
 			return func(v reflect.Value) bool { return v.Float() == want }, err
 		default:
-			return nil, fmt.Errorf("a %s cannot be compared", t.Kind())
+			return nil, fmt.Errorf("values of type %s cannot be compared", t.Kind())
 		}
 	}
 }
@@ -83,7 +83,7 @@ func containsOperator(raw string) operator {
 				return false
 			}, nil
 		default:
-			return nil, fmt.Errorf("a %s contains nothing", t.Kind())
+			return nil, fmt.Errorf("\"in\" and \"contains\" cannot be used with type %s", t.Kind())
 		}
 	}
 }
@@ -93,7 +93,7 @@ func compileIsEmpty(t reflect.Type) (predicate, error) {
 	case reflect.String, reflect.Map, reflect.Slice:
 		return func(v reflect.Value) bool { return v.Len() == 0 }, nil
 	default:
-		return nil, fmt.Errorf("a %s is never empty", t.Kind())
+		return nil, fmt.Errorf("\"is empty\" cannot be used with type %s", t.Kind())
 	}
 }
 
@@ -104,7 +104,7 @@ func regexpOperator(raw string) (operator, error) {
 	}
 	return func(t reflect.Type) (predicate, error) {
 		if t.Kind() != reflect.String {
-			return nil, fmt.Errorf("a %s does not match a regular expression", t.Kind())
+			return nil, fmt.Errorf("\"matches\" cannot be used with type %s", t.Kind())
 		}
 		return func(v reflect.Value) bool { return re.MatchString(v.String()) }, nil
 	}, nil

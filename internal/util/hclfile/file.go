@@ -30,7 +30,7 @@ func (f File) Parse(out *Report) (Value, bool) {
 		}
 		return parseHCL(f.Name, data, out)
 	}
-	out.addFormatProblem(Origin{Source: f.Name}, "rename it", "or give -config-format json or hcl",
+	out.addFormatProblem(Origin{Source: f.Name}, "rename the file", "or pass -config-format json or hcl",
 		"file %s has unknown extension; must be .hcl or .json, or config format must be set", f.Name)
 	return Value{}, false
 }

@@ -62,7 +62,7 @@ func (r *directoryReader) readPath(path string) {
 	case info.IsDir():
 		r.readDir(path)
 	case r.format == "" && !hasConfigExtension(path):
-		r.out.addFormatProblem(Origin{Source: path}, "rename it", "or give -config-format json or hcl",
+		r.out.addFormatProblem(Origin{Source: path}, "rename the file", "or pass -config-format json or hcl",
 			"file %s has unknown extension; must be .hcl or .json, or config format must be set", path)
 	default:
 		r.readFile(path, false)
@@ -84,7 +84,7 @@ func (r *directoryReader) readDir(path string) {
 			r.reportReadError(p, err)
 		case info.IsDir():
 		case slices.Contains(agentDataFileNames(), strings.TrimSuffix(e.Name(), ".tmp")):
-			r.out.Warn(Origin{Source: p}, "", "skipping file %s, which contains data of an agent; use a separate directory for data_dir", p)
+			r.out.Warn(Origin{Source: p}, "", "skipping file %s because it contains agent data; use a separate directory for data_dir", p)
 		case !hasConfigExtension(p) && r.format == "":
 			r.out.Warn(Origin{Source: p}, "", "skipping file %s, extension must be .hcl or .json, or config format must be set", p)
 		default:
@@ -109,7 +109,7 @@ func (r *directoryReader) readFile(path string, foundInDir bool) {
 }
 
 func (r *directoryReader) reportReadError(path string, err error) {
-	r.out.AddProblem(Origin{Source: path}, "", "check the path and that this user may read it", "cannot be read: %s", errorTextWithoutPath(err))
+	r.out.AddProblem(Origin{Source: path}, "", "check that the path exists and is readable by the current user", "cannot read: %s", errorTextWithoutPath(err))
 }
 
 // errorTextWithoutPath returns the error without the path, which the message already contains.

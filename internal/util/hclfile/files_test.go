@@ -43,7 +43,7 @@ func TestReadSources(t *testing.T) {
 		{name: "command-line order", paths: []string{"one.json", "d"}, want: []string{"one.json", "d/B.json", "d/a.hcl", "d/b.json"}, warned: []string{"d/notes.txt"}},
 		{name: "format takes every file", paths: []string{"one.conf", "d"}, format: "json", want: []string{"one.conf", "d/B.json", "d/a.hcl", "d/b.json", "d/notes.txt"}},
 		{name: "unknown extension", paths: []string{"one.conf"}, wantErr: "file one.conf has unknown extension; must be .hcl or .json, or config format must be set"},
-		{name: "missing", paths: []string{"nope", "one.json", "no.json"}, want: []string{"one.json"}, wantErr: "nope: cannot be read: file does not exist; check the path"},
+		{name: "missing", paths: []string{"nope", "one.json", "no.json"}, want: []string{"one.json"}, wantErr: "nope: cannot read: file does not exist; check that the path"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			sources, warnings, err := ReadPaths(f, c.paths, c.format)

@@ -16,7 +16,7 @@ import (
 func parseHCL(source string, data []byte, out *Report) (v Value, ok bool) {
 	defer func() {
 		if p := recover(); p != nil {
-			out.AddProblem(Origin{Source: source, Line: 1, Col: 1}, "", "correct it; a file in JSON is named .json", "not valid HCL: %v", p)
+			out.AddProblem(Origin{Source: source, Line: 1, Col: 1}, "", "fix the syntax; if the file is JSON, rename it to .json", "not valid HCL: %v", p)
 			v, ok = Value{}, false
 		}
 	}()
@@ -27,25 +27,25 @@ func parseHCL(source string, data []byte, out *Report) (v Value, ok bool) {
 			at.Line, at.Col, err = pos.Pos.Line, pos.Pos.Column, pos.Err
 		}
 		if strings.HasPrefix(err.Error(), "Unknown token:") && strings.Contains(err.Error(), " IDENT ") {
-			out.AddProblem(at, "", "put text in quotes", "not valid HCL: %s", err.Error())
+			out.AddProblem(at, "", "put string values in double quotes", "not valid HCL: %s", err.Error())
 			return Value{}, false
 		}
-		out.addFormatProblem(at, "correct it; a file in JSON is named .json", "or read with -config-format json", "not valid HCL: %s", err.Error())
+		out.addFormatProblem(at, "fix the syntax; if the file is JSON, rename it to .json", "or pass -config-format json", "not valid HCL: %s", err.Error())
 		return Value{}, false
 	}
 	if at, cut := findDanglingAssignment(data); cut {
-		out.AddProblem(Origin{Source: source, Line: at.Line, Col: at.Column}, "", "give the key a value, or restore the rest of the file", "not valid HCL: the file ends after =")
+		out.AddProblem(Origin{Source: source, Line: at.Line, Col: at.Column}, "", "add a value, or check whether the file was truncated", "not valid HCL: unexpected end of file after =")
 		return Value{}, false
 	}
 	list, isList := file.Node.(*ast.ObjectList)
 	if !isList {
-		out.AddProblem(Origin{Source: source, Line: 1, Col: 1}, "", "write key = value lines", "not valid HCL: no object")
+		out.AddProblem(Origin{Source: source, Line: 1, Col: 1}, "", "write settings as key = value", "not valid HCL: expected an object")
 		return Value{}, false
 	}
 	r := hclReader{source: source}
 	o, err := r.convertObject(list, 0)
 	if err != nil {
-		out.AddProblem(Origin{Source: source, Line: 1, Col: 1}, "", "correct it", "not valid HCL: %s", err.Error())
+		out.AddProblem(Origin{Source: source, Line: 1, Col: 1}, "", "fix the syntax", "not valid HCL: %s", err.Error())
 		return Value{}, false
 	}
 	return Value{At: Origin{Source: source, Line: 1, Col: 1}, Data: o}, true
@@ -81,7 +81,7 @@ func (r hclReader) convertObject(list *ast.ObjectList, depth int) (Object, error
 	o := Object{}
 	for _, item := range list.Items {
 		if len(item.Keys) == 0 {
-			return nil, fmt.Errorf("a value without a name on line %d", item.Pos().Line)
+			return nil, fmt.Errorf("missing key for the value on line %d", item.Pos().Line)
 		}
 		m, err := r.convertItem(item, depth)
 		if err != nil {

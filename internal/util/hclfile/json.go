@@ -36,7 +36,7 @@ func parseJSON(source string, data []byte, out *Report) (Value, bool) {
 	end := r.dec.InputOffset()
 	if rest := bytes.TrimSpace(data[end:]); len(rest) > 0 {
 		at := r.nextTokenOrigin()
-		out.AddProblem(at, "", "a file contains one object; remove the text after it", "not valid JSON: %s after the end of the configuration", quoteTruncated(rest))
+		out.AddProblem(at, "", "remove everything after the top-level object", "not valid JSON: unexpected %s after the end of the configuration", quoteTruncated(rest))
 		return Value{}, false
 	}
 	return v, true
@@ -139,13 +139,13 @@ func (r *jsonReader) reportSyntaxError(err error) error {
 	var syntax *json.SyntaxError
 	switch {
 	case errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF):
-		r.out.AddProblem(r.originAtOffset(len(bytes.TrimRight(r.data, " \t\r\n"))), "", "close every { and [, or restore the rest of the file", "not valid JSON: the file ends in the middle")
+		r.out.AddProblem(r.originAtOffset(len(bytes.TrimRight(r.data, " \t\r\n"))), "", "close every { and [, or check whether the file was truncated", "not valid JSON: unexpected end of file")
 	case bytes.HasPrefix(rest, []byte("//")) || bytes.HasPrefix(rest, []byte("#")) || bytes.HasPrefix(rest, []byte("/*")):
-		r.out.AddProblem(at, "", "remove it, or write the file as HCL and name it .hcl", "not valid JSON: JSON has no comments")
+		r.out.AddProblem(at, "", "remove the comment, or convert the file to HCL and rename it to .hcl", "not valid JSON: comments are not allowed")
 	case errors.As(err, &syntax) && (bytes.HasPrefix(rest, []byte("}")) || bytes.HasPrefix(rest, []byte("]"))):
-		r.out.AddProblem(at, "", "remove the comma before it or add what is missing", "not valid JSON: %s", syntax.Error())
+		r.out.AddProblem(at, "", "remove the trailing comma or add the missing value", "not valid JSON: %s", syntax.Error())
 	default:
-		r.out.addFormatProblem(at, "correct it; a file in HCL is named .hcl", "or read with -config-format hcl", "not valid JSON: %s", err.Error())
+		r.out.addFormatProblem(at, "fix the syntax; if the file is HCL, rename it to .hcl", "or pass -config-format hcl", "not valid JSON: %s", err.Error())
 	}
 	return errAlreadyReported
 }

@@ -43,7 +43,7 @@ func (v Value) Describe() string {
 	case Object:
 		return "an object"
 	}
-	return "something else"
+	return "a value of unknown type"
 }
 
 // maxDepth limits the nesting of a file, far above that of any real one.

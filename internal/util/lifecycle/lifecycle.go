@@ -114,7 +114,7 @@ type AbandonedError struct{ Components []string }
 
 // Error implements error.
 func (e *AbandonedError) Error() string {
-	return fmt.Sprintf("still running after the stop timeout: %q", e.Components)
+	return fmt.Sprintf("components still running after the shutdown timeout: %q", e.Components)
 }
 
 // runningComponent is a started component. err and failed are written before it is sent on groupRun.exited, and read

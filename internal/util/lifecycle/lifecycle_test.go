@@ -94,7 +94,7 @@ func TestGroup(t *testing.T) {
 			name:       "failure of an earlier part while a later one starts",
 			components: []Component{failingComponent("store", time.Second, boom), steadyComponent("rpc", time.Hour, 0)},
 			wantSteps:  []string{"starting store", "ready store", "starting rpc", "stopped store: boom", "stopping rpc", "abandoned rpc"},
-			wantErr:    "store: boom\nstill running after the stop timeout: [\"rpc\"]", wantCause: boom,
+			wantErr:    "store: boom\ncomponents still running after the shutdown timeout: [\"rpc\"]", wantCause: boom,
 			wantTook: 11 * time.Second,
 		},
 		{

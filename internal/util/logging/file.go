@@ -113,8 +113,8 @@ func (f *rotatingFile) open() error {
 // write implements sink. Lines that fit into one file are written at once.
 func (f *rotatingFile) write(lines []queuedLine, dropped int, _ <-chan struct{}) {
 	if dropped > 0 {
-		f.report(slog.LevelWarn, f.displayName+" is too slow, lines were dropped", slog.String(KeyFile, f.path), slog.Int("lines", dropped))
-		note := f.gapLine(dropped, "log lines dropped because this file was too slow")
+		f.report(slog.LevelWarn, f.displayName+" writes are too slow, dropped some lines", slog.String(KeyFile, f.path), slog.Int("lines", dropped))
+		note := f.gapLine(dropped, "log lines dropped because writes to this file were too slow")
 		lines[0].line = slices.Concat(note, lines[0].line) // the note does not count as a line
 	}
 	var chunk []byte
@@ -172,14 +172,14 @@ func (f *rotatingFile) writeChunk(chunk []byte, count int) {
 		return
 	}
 	if f.lost > 0 {
-		f.report(slog.LevelInfo, f.displayName+" can be written again", slog.String(KeyFile, f.path), slog.Int("lines_lost", f.lost))
+		f.report(slog.LevelInfo, f.displayName+" is writable again", slog.String(KeyFile, f.path), slog.Int("lines_lost", f.lost))
 	}
 	f.partial, f.lost = false, 0
 }
 
 func (f *rotatingFile) recordWriteFailure(err error, lostLines int) {
 	if f.lost == 0 {
-		f.report(slog.LevelError, f.displayName+" cannot be written, lines are lost until it can: free space or change "+f.configKey,
+		f.report(slog.LevelError, f.displayName+" is not writable, dropping lines until it recovers; free up disk space or change "+f.configKey,
 			slog.String(KeyFile, f.path), slog.Any(KeyError, err))
 	}
 	f.lost += lostLines
@@ -203,7 +203,7 @@ func (f *rotatingFile) rotate() {
 	}
 	if err != nil {
 		f.retryAt = now.Add(rotateRetry)
-		f.report(slog.LevelWarn, f.displayName+" cannot be rotated and keeps growing; will retry in a minute",
+		f.report(slog.LevelWarn, f.displayName+" rotation failed and the file will keep growing; retrying in one minute",
 			slog.String(KeyFile, f.path), slog.Any(KeyError, err))
 	}
 	_ = f.open() // writeChunk retries and reports the error

@@ -217,8 +217,8 @@ func TestFullDiskIsReportedOnceAndCounted(t *testing.T) {
 		t.Errorf("file (-want +got):\n%s", d)
 	}
 	if d := cmp.Diff([]string{
-		"ERROR log file cannot be written, lines are lost until it can: free space or change log_file",
-		"INFO log file can be written again",
+		"ERROR log file is not writable, dropping lines until it recovers; free up disk space or change log_file",
+		"INFO log file is writable again",
 	}, *reports); d != "" {
 		t.Errorf("reports (-want +got):\n%s", d)
 	}
@@ -239,7 +239,7 @@ func TestFullDiskDoesNotStopTheAgent(t *testing.T) {
 	if err := l.Close(); err != nil {
 		t.Error(err)
 	}
-	if got := strings.Count(out.String(), "log file cannot be written"); got != 1 {
+	if got := strings.Count(out.String(), "log file is not writable"); got != 1 {
 		t.Errorf("reported %d times, want once", got)
 	}
 	if got := strings.Count(out.String(), "hello"); got != 1000 {
@@ -306,7 +306,7 @@ func TestFailedRotationIsRetried(t *testing.T) {
 		if got := listDir(t, dir); len(got) != 2 || !strings.HasSuffix(got[1], "x.log 40") {
 			t.Errorf("got %q, want all lines in the live file", got)
 		}
-		if len(*reports) != 1 || !strings.Contains((*reports)[0], "cannot be rotated") {
+		if len(*reports) != 1 || !strings.Contains((*reports)[0], "rotation failed") {
 			t.Errorf("reports %q, want one warning", *reports)
 		}
 		time.Sleep(rotateRetry)
@@ -326,7 +326,7 @@ func TestDroppedLinesAreNotedInTheFile(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if want := "log lines dropped because this file was too slow: 7\nline 0008\n"; string(b) != want {
+	if want := "log lines dropped because writes to this file were too slow: 7\nline 0008\n"; string(b) != want {
 		t.Errorf("file holds %q, want %q", b, want)
 	}
 	if len(*reports) != 1 {

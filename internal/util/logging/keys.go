@@ -17,7 +17,7 @@ const (
 	KeyMethod        = "method"
 	KeyNode          = "node"
 	KeyNodeID        = "node_id"
-	KeyComponentName = "part"
+	KeyComponentName = "name"
 	KeyPath          = "path"
 	KeyReason        = "reason"
 	KeyRemote        = "from"

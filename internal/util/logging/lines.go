@@ -76,7 +76,7 @@ func (l *LineFile) Write(line []byte) {
 	l.cfg.OnLost(dropped)
 	last, now := l.reported.Load(), time.Now().Unix()
 	if now-last >= dropReportSeconds && l.reported.CompareAndSwap(last, now) {
-		l.cfg.Logger.Error(l.cfg.Name+" is too slow, lines are lost until it is faster", KeyFile, l.cfg.Path)
+		l.cfg.Logger.Error(l.cfg.Name+" writes are too slow, dropping lines until they catch up", KeyFile, l.cfg.Path)
 	}
 }
 

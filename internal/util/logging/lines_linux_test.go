@@ -49,7 +49,7 @@ func TestSlowLines(t *testing.T) {
 	if got := lost.Load(); got != lines {
 		t.Errorf("%d lines are counted as lost in the end, want %d", got, lines)
 	}
-	if got := strings.Count(reports.String(), "audit log is too slow, lines are lost until it is faster"); got < 1 || got > 5 {
+	if got := strings.Count(reports.String(), "audit log writes are too slow, dropping lines until they catch up"); got < 1 || got > 5 {
 		t.Errorf("%d reports, want one a minute:\n%s", got, reports.String())
 	}
 }

@@ -287,7 +287,7 @@ func TestSlowSubscriberDropsOldestWithNotice(t *testing.T) {
 			t.Errorf("got %q, want the line that was on its way", got)
 		}
 		notice := string(<-s.Lines())
-		if !strings.Contains(notice, "[WARN]  agent: monitor: ") || !strings.Contains(notice, " log lines dropped because this reader is too slow\n") {
+		if !strings.Contains(notice, "[WARN]  agent: monitor: ") || !strings.Contains(notice, " log lines dropped because the client is reading too slowly\n") {
 			t.Fatalf("got %q, want the notice", notice)
 		}
 		received := 0

@@ -97,6 +97,6 @@ func (s *Subscription) send(line []byte) bool {
 // droppedLinesNotice returns the line that reports missing lines, so that the reader does not mistake the gap
 // for a quiet period.
 func (s *Subscription) droppedLinesNotice(dropped int) []byte {
-	r := slog.NewRecord(time.Now(), slog.LevelWarn, fmt.Sprintf("monitor: %d log lines dropped because this reader is too slow", dropped), 0)
+	r := slog.NewRecord(time.Now(), slog.LevelWarn, fmt.Sprintf("monitor: %d log lines dropped because the client is reading too slowly", dropped), 0)
 	return newEntry(&handler{component: DefaultComponent}, r).formatLine(s.json)
 }

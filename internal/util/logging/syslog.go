@@ -78,7 +78,7 @@ func (w *syslogWriter) connect() error {
 		}
 	}
 	if len(errs) == 0 {
-		return errors.New("no known socket of a syslog daemon on this system")
+		return errors.New("no syslog socket found on this system")
 	}
 	return errs[0]
 }
@@ -89,8 +89,8 @@ func (w *syslogWriter) warnNoDaemonOnce(err error) {
 		return
 	}
 	w.down = true
-	w.report(slog.LevelWarn, "enable_syslog is true but no syslog daemon answers: the agent logs to its other outputs, "+
-		"buffers lines for syslog and retries; start a daemon or set enable_syslog to false", slog.Any(KeyError, err))
+	w.report(slog.LevelWarn, "syslog daemon is unreachable, buffering lines and retrying (other log outputs are unaffected); "+
+		"start a syslog daemon or set enable_syslog to false", slog.Any(KeyError, err))
 }
 
 // write implements sink. It retries until the lines are written or quit is closed; meanwhile the

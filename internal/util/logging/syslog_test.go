@@ -94,7 +94,7 @@ func TestMissingSyslogDaemonIsReported(t *testing.T) {
 		t.Fatal(err)
 	}
 	for name, got := range map[string]string{"console": out.String(), "file": string(file)} {
-		if strings.Count(got, "[WARN]  agent: enable_syslog is true but no syslog daemon answers") != 1 || !strings.Contains(got, "set enable_syslog to false") {
+		if strings.Count(got, "[WARN]  agent: syslog daemon is unreachable") != 1 || !strings.Contains(got, "set enable_syslog to false") {
 			t.Errorf("%s contains %q, want the warning once", name, got)
 		}
 		if !strings.Contains(got, "while it was stopped") {
@@ -140,7 +140,7 @@ func TestSyslogReconnects(t *testing.T) {
 	_ = os.Remove(path)
 	done := make(chan struct{})
 	go func() { w.write(one, 0, quit); close(done) }()
-	if got := string(<-sub.Lines()); !strings.Contains(got, "no syslog daemon answers") {
+	if got := string(<-sub.Lines()); !strings.Contains(got, "syslog daemon is unreachable") {
 		t.Errorf("reports %q", got)
 	}
 	select {

@@ -55,11 +55,11 @@ func ParseAddr(h Host, text string) (netip.Addr, error) {
 	fields := strings.Fields(out)
 	switch {
 	case len(fields) == 0:
-		return netip.Addr{}, fmt.Errorf("%q contains no address: %w", text, ErrNoAddress)
+		return netip.Addr{}, fmt.Errorf("%q does not resolve to an address: %w", text, ErrNoAddress)
 	case len(fields) > 1:
-		return netip.Addr{}, fmt.Errorf("%q names %s: %w", text, strings.Join(fields, " and "), ErrMultipleAddresses)
+		return netip.Addr{}, fmt.Errorf("%q resolves to %s: %w", text, strings.Join(fields, " and "), ErrMultipleAddresses)
 	case isUnixSocketURL(fields[0]):
-		return netip.Addr{}, fmt.Errorf("%q is a unix socket: an IP address is needed", fields[0])
+		return netip.Addr{}, fmt.Errorf("%q is a Unix socket, but an IP address is required", fields[0])
 	}
 	return parseIP(fields[0])
 }
@@ -88,7 +88,7 @@ func ParseEndpoints(h Host, text string) ([]Endpoint, error) {
 		var e Endpoint
 		if isUnixSocketURL(f) {
 			if e.Unix = strings.TrimPrefix(f, "unix://"); e.Unix == "" {
-				return nil, fmt.Errorf("%q contains no path: write unix:///path/to/socket", f)
+				return nil, fmt.Errorf("%q is missing a path; use the form unix:///path/to/socket", f)
 			}
 		} else if e.IP, err = parseIP(f); err != nil {
 			return nil, err
@@ -119,14 +119,14 @@ func SplitHostPort(text string, defaultPort uint16) (host string, port uint16, e
 		return bare, defaultPort, nil
 	}
 	if text == "" || strings.ContainsAny(text, " \t\n/") {
-		return "", 0, fmt.Errorf("%q is not an address: write host or host:port", text)
+		return "", 0, fmt.Errorf("%q is not a valid address; use host or host:port", text)
 	}
 	if !strings.Contains(text, ":") {
 		return text, defaultPort, nil
 	}
 	host, digits, err := net.SplitHostPort(text)
 	if err != nil || host == "" {
-		return "", 0, fmt.Errorf("%q is not an address: write host or host:port", text)
+		return "", 0, fmt.Errorf("%q is not a valid address; use host or host:port", text)
 	}
 	n, err := strconv.ParseUint(digits, 10, 16)
 	if err != nil || n == 0 {
@@ -148,7 +148,7 @@ func DetectAdvertiseAddr(h Host, bind netip.Addr) (netip.Addr, error) {
 	}
 	switch {
 	case err != nil:
-		return netip.Addr{}, fmt.Errorf("list the addresses of this machine: %w", err)
+		return netip.Addr{}, fmt.Errorf("list this host's addresses: %w", err)
 	case len(list) == 0:
 		return netip.Addr{}, detectError{text: fmt.Sprintf("No %s address found. Please configure one with 'bind' and/or 'advertise'.", kind), kind: ErrNoAddress}
 	case len(list) > 1:

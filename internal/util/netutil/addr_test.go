@@ -52,13 +52,13 @@ func TestParseAddr(t *testing.T) {
 		{name: "IPv6 with a zone", text: "fe80::1%eth0", want: "fe80::1%eth0"},
 		{name: "template", text: "{{ one }}", want: "10.0.0.1"},
 		{name: "template with two results", text: "{{ two }}", wantErr: "multiple addresses found", is: ErrMultipleAddresses},
-		{name: "template with no result", text: "{{ none }}", wantErr: "contains no address", is: ErrNoAddress},
+		{name: "template with no result", text: "{{ none }}", wantErr: "does not resolve to an address", is: ErrNoAddress},
 		{name: "template that does not parse", text: "{{ nope }}", wantErr: "bad template"},
-		{name: "empty", text: "", wantErr: "contains no address", is: ErrNoAddress},
+		{name: "empty", text: "", wantErr: "does not resolve to an address", is: ErrNoAddress},
 		{name: "two addresses", text: "10.0.0.1 10.0.0.2", wantErr: "multiple addresses found", is: ErrMultipleAddresses},
 		{name: "host name", text: "localhost", wantErr: `"localhost" is not an IP address`},
 		{name: "address with a port", text: "10.0.0.1:8301", wantErr: "is not an IP address"},
-		{name: "unix socket", text: "unix:///run/x", wantErr: "is a unix socket"},
+		{name: "unix socket", text: "unix:///run/x", wantErr: "is a Unix socket"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			got, err := ParseAddr(h, c.text)
@@ -85,7 +85,7 @@ func TestParseEndpoints(t *testing.T) {
 		{name: "unix path beside an address", text: "unix:///run/a 127.0.0.1", want: []Endpoint{{Unix: "/run/a"}, ip("127.0.0.1")}},
 		{name: "unix path with a space", text: "unix:///run/my agent", want: []Endpoint{{Unix: "/run/my agent"}}},
 		{name: "two unix paths", text: "unix:///a unix:///b", want: []Endpoint{{Unix: "/a"}, {Unix: "/b"}}},
-		{name: "unix without a path", text: "unix://", wantErr: "contains no path"},
+		{name: "unix without a path", text: "unix://", wantErr: "is missing a path"},
 		{name: "not an address", text: "127.0.0.1 here", wantErr: `"here" is not an IP address`},
 	} {
 		t.Run(c.name, func(t *testing.T) {

@@ -22,7 +22,7 @@ type SystemHost struct{}
 func (SystemHost) Expand(text string) (string, error) {
 	interfaces, err := sockaddr.GetAllInterfaces()
 	if err != nil {
-		return "", fmt.Errorf("list the interfaces of this machine: %w", err)
+		return "", fmt.Errorf("list network interfaces: %w", err)
 	}
 	t, err := template.New("address").Option("missingkey=error").
 		Funcs(functions.SourceFuncs).Funcs(functions.SortFuncs).

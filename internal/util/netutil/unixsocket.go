@@ -32,9 +32,9 @@ func removeStaleSocket(path string) error {
 	switch {
 	case err == nil:
 		_ = c.Close()
-		return fmt.Errorf("the socket %s is in use by another process; stop it, or choose another path", path)
+		return fmt.Errorf("socket %s is in use by another process; stop that process, or choose another path", path)
 	case !IsConnRefused(err): // for example, it receives datagrams
-		return fmt.Errorf("the socket %s may be in use by another process; stop it, or choose another path: %w", path, err)
+		return fmt.Errorf("socket %s may be in use by another process; stop that process, or choose another path: %w", path, err)
 	}
 	return os.Remove(path)
 }

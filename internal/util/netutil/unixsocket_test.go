@@ -30,8 +30,8 @@ func TestListenUnix(t *testing.T) {
 	for path, want := range map[string]string{
 		"new":       "",
 		"old":       "",
-		"busy":      "the socket busy is in use by another process",
-		"datagrams": "the socket datagrams may be in use by another process",
+		"busy":      "socket busy is in use by another process",
+		"datagrams": "socket datagrams may be in use by another process",
 		"file":      "file exists and is not a socket",
 		"file/new":  "not a directory",
 	} {

@@ -139,7 +139,7 @@ func (a *API) Receive(name string, payload []byte, ltime uint64) {
 	}
 	var m message
 	if err := codec.Decode(payload, &m); err != nil {
-		a.Logger.Warn("ignoring an event that cannot be decoded", "event", name, logging.KeyError, err)
+		a.Logger.Warn("ignoring user event that failed to decode", "event", name, logging.KeyError, err)
 		return
 	}
 	e := &Event{
@@ -147,7 +147,7 @@ func (a *API) Receive(name string, payload []byte, ltime uint64) {
 	}
 	f, err := compileFilters(e)
 	if err != nil {
-		a.Logger.Warn("ignoring an event with an invalid filter", "event", name, logging.KeyError, err)
+		a.Logger.Warn("ignoring user event with an invalid filter", "event", name, logging.KeyError, err)
 		return
 	}
 	if !f.matchesNodeAndServices(a.NodeName, a.Services) {

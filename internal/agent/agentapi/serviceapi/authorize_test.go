@@ -77,7 +77,7 @@ func TestPermissionsMatchEffects(t *testing.T) {
 		{"destination ID of a sidecar", "web", registerPath, `{"Name":"web","Connect":{"SidecarService":{"Proxy":{"DestinationServiceID":"db"}}}}`, 403, `"db"`},
 		{"destination ID of a proxy", "reader", registerPath, proxy + `{"DestinationServiceName":"web","DestinationServiceID":"db"}}`, 403, `'service:write' on "db"`},
 		{"denial before a port conflict", "app", registerPath, `{"Name":"web-app","Connect":{"SidecarService":{"Port":21000}}}`, 403, `"web-app-sidecar-proxy"`},
-		{"port of a hidden sidecar", "web", registerPath, `{"Name":"web","Connect":{"SidecarService":{"Port":21000}}}`, 409, "because another sidecar has it"},
+		{"port of a hidden sidecar", "web", registerPath, `{"Name":"web","Connect":{"SidecarService":{"Port":21000}}}`, 409, "because another sidecar already uses it"},
 		{"ID in another case is another service", "web", registerPath, `{"ID":"DB","Name":"web","Checks":[{"TTL":"1h"},{"TTL":"1h"}]}`, 200, ""},
 		{"alias of a service", "web", registerPath, `{"Name":"web","Check":{"AliasService":"db"}}`, 403, `'service:read' on "db"`},
 		{"alias through the node's name", "web", check, `{"Name":"c","ServiceID":"web-app","AliasNode":"N1","AliasService":"db"}`, 403, `'service:read' on "db"`},

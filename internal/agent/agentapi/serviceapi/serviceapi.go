@@ -93,9 +93,9 @@ func (a *API) requireKnownToken(handle httpapi.Handler) httpapi.Handler {
 // anti-entropy sends it later.
 func (a *API) pushToCatalog(ctx context.Context) {
 	if err := a.Push.Push(ctx); err != nil {
-		a.Logger.Warn("a change of this agent has not been sent to the catalog yet", logging.KeyError, err)
+		a.Logger.Warn("failed to sync local change to the catalog, will retry", logging.KeyError, err)
 		if err := a.State.PersistPending(); err != nil {
-			a.Logger.Warn("could not write the file of registrations", logging.KeyError, err)
+			a.Logger.Warn("failed to persist registrations to disk", logging.KeyError, err)
 		}
 	}
 }
@@ -170,7 +170,7 @@ func validateCheckCount(d *local.ServiceDefinition) error {
 		n = max(n, len(d.Connect.SidecarService.Checks))
 	}
 	if n > maxChecks {
-		return failure.Newf(failure.TooLarge, "Checks has too many entries (%d > %d): register fewer", n, maxChecks)
+		return failure.Newf(failure.TooLarge, "too many health checks in the service definition: got %d, the limit is %d", n, maxChecks)
 	}
 	return nil
 }

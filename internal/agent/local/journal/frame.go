@@ -76,7 +76,7 @@ func uvarintSize(n int) int {
 	return binary.PutUvarint(b[:], uint64(n))
 }
 
-var errTooLarge = errors.New("more than 1 GiB at once")
+var errTooLarge = errors.New("write exceeds 1 GiB")
 
 // encodeFrame encodes records as the frame at an offset.
 func encodeFrame(records []Record, off, syncedOffset int64) ([]byte, error) {

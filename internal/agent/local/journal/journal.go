@@ -77,7 +77,7 @@ type Journal struct {
 }
 
 // ErrClosed is returned by a Journal that was closed.
-var ErrClosed = errors.New("the journal is closed: the agent is stopping")
+var ErrClosed = errors.New("the journal is closed because the agent is shutting down")
 
 // minGarbageBytes is the number of outdated bytes that a file of any size can contain before it is compacted.
 const minGarbageBytes = 4 << 20
@@ -189,7 +189,7 @@ func (j *Journal) syncFile() error {
 	defer j.mu.Unlock()
 	if err != nil {
 		// The OS may have dropped the data that it could not write, so a successful second fsync would prove nothing.
-		j.writeErr = fmt.Errorf("flush %s: %w", j.path, err)
+		j.writeErr = fmt.Errorf("fsync %s: %w", j.path, err)
 		return j.writeErr
 	}
 	j.syncedOffset, j.syncedMark = end, last

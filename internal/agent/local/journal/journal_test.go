@@ -194,7 +194,7 @@ func TestCorruptFileIsRenamed(t *testing.T) {
 	j, found, err := Open(path)
 	must(t, err)
 	must(t, j.Close())
-	want := fmt.Sprintf("damaged %s: at offset %d: %d bytes are not what was written", path, steps[2].end, steps[3].end-steps[2].end)
+	want := fmt.Sprintf("corrupt %s: at offset %d: %d bytes failed verification", path, steps[2].end, steps[3].end-steps[2].end)
 	if len(found.Corruption) != 1 || found.Corruption[0].Error() != want {
 		t.Errorf("got %v, want %s", found.Corruption, want)
 	}

@@ -45,7 +45,8 @@ func Open(path string) (*Journal, *OpenResult, error) {
 		return nil, nil, fmt.Errorf("open %s: %w", path, err)
 	}
 	if len(b) > len(magic) && string(b[:len(magic)]) == magic && b[len(magic)] > version {
-		return nil, nil, fmt.Errorf("open %s: it was written by a newer version of ctl (format %d, this one supports %d): run that version, or move the file away and register the services again", path, b[len(magic)], version)
+		return nil, nil, fmt.Errorf("open %s: the file was written by a newer version of ctl (format %d, this version "+
+			"supports %d); run the newer version, or move the file aside and re-register the services", path, b[len(magic)], version)
 	}
 	result := j.replayFrames(b)
 	if len(result.Corruption) > 0 {
@@ -102,7 +103,7 @@ func (j *Journal) replayFrames(b []byte) *OpenResult {
 	result := &OpenResult{Values: map[string][]byte{}}
 	headerSynced, ok := parseFileHeader(b)
 	if !ok {
-		result.Corruption = append(result.Corruption, &durable.CorruptionError{Path: j.path, Reason: "at offset 0: not the beginning of a journal"})
+		result.Corruption = append(result.Corruption, &durable.CorruptionError{Path: j.path, Reason: "at offset 0: invalid journal header"})
 	}
 	off := int64(min(fileHeaderSize, len(b)))
 	for off < int64(len(b)) {
@@ -118,7 +119,7 @@ func (j *Journal) replayFrames(b []byte) *OpenResult {
 			break
 		}
 		result.Corruption = append(result.Corruption, &durable.CorruptionError{
-			Path: j.path, Reason: fmt.Sprintf("at offset %d: %d bytes are not what was written", off, next-off),
+			Path: j.path, Reason: fmt.Sprintf("at offset %d: %d bytes failed verification", off, next-off),
 		})
 		off = next
 	}

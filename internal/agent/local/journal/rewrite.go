@@ -167,7 +167,8 @@ func (j *Journal) forEachFrame(visit func(f frame, off int64) error) error {
 }
 
 func (j *Journal) corruptionError(off int64) error {
-	return &durable.CorruptionError{Path: j.path, Reason: fmt.Sprintf("at offset %d: not the data that was written; the file is moved away at the next start", off)}
+	return &durable.CorruptionError{Path: j.path, Reason: fmt.Sprintf("at offset %d: data failed verification; the file will be "+
+		"moved aside on the next start", off)}
 }
 
 // closedFile stands in for a file that could not be reopened.

@@ -89,7 +89,7 @@ type transport Conn
 // noDataError is a temporary net.Error.
 type noDataError struct{}
 
-func (noDataError) Error() string   { return "no data has arrived" }
+func (noDataError) Error() string   { return "no data available" }
 func (noDataError) Timeout() bool   { return true }
 func (noDataError) Temporary() bool { return true }
 

@@ -20,9 +20,9 @@ func (t *translation) decodeEscapeHatch(s opaqueConfig, name string, m xds.Messa
 		err = m.ValidateAll()
 	}
 	if err != nil && name == publicListenerJSON {
-		t.addProblem("all inbound traffic is denied, because %s cannot be used: %w", name, err)
+		t.addProblem("denying all inbound traffic because %s is invalid: %w", name, err)
 	} else if err != nil {
-		t.addProblem("%s is not used: %w", name, err)
+		t.addProblem("ignoring invalid %s: %w", name, err)
 	}
 	return err == nil
 }
@@ -57,9 +57,9 @@ func (t *translation) enforceMTLSAndIntentions(l *listener.Listener, standard *l
 func (t *translation) reportIgnoredSettings() {
 	p := &t.Registration.Proxy
 	for _, x := range p.EnvoyExtensions {
-		t.addProblem("the Envoy extension %s is not applied", x.Name)
+		t.addProblem("ignoring unsupported Envoy extension %s", x.Name)
 	}
 	if p.AccessLogs != nil && p.AccessLogs.Enabled {
-		t.addProblem("AccessLogs is not applied: the proxy writes no access logs")
+		t.addProblem("AccessLogs is not supported, so the proxy will not write access logs")
 	}
 }

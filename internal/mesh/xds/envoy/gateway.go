@@ -27,7 +27,7 @@ import (
 func (t *translation) addIngressOrAPIListeners() {
 	for _, l := range t.Gateway.Listeners {
 		if err := t.addIngressOrAPIListener(l); err != nil {
-			t.addProblem("port %d of the gateway %s: %w", l.Port, t.Registration.Service, err)
+			t.addProblem("port %d of gateway %s: %w", l.Port, t.Registration.Service, err)
 		}
 	}
 }
@@ -60,7 +60,7 @@ func (t *translation) addIngressOrAPIListener(gl *proxycfg.GatewayListener) erro
 		u := gl.Upstreams[0]
 		to := t.buildUpstreamRouting(u)
 		if to == nil || len(to.routes) > 0 {
-			return fmt.Errorf("connections cannot be sent to %s", u.DestinationName)
+			return fmt.Errorf("cannot route connections to %s", u.DestinationName)
 		}
 		chain.Filters = []*listener.Filter{to.filter}
 		l.Name = upstreamID(u) + ":" + addrName
@@ -112,7 +112,7 @@ func (t *translation) gatewayTLSSocket(l *proxycfg.GatewayListener) (*core.Trans
 			}
 		}
 		if e.UsesSDS(l.Port) {
-			return nil, errors.New("certificates of other services (SDS) are not supported yet")
+			return nil, errors.New("loading certificates through SDS is not supported yet")
 		}
 		common.TlsCertificates = []*tls.TlsCertificate{{CertificateChain: inlineDataSource(t.Leaf.CertPEM), PrivateKey: inlineDataSource(t.Leaf.KeyPEM)}}
 	case *entry.APIGateway:
@@ -131,7 +131,7 @@ func (t *translation) gatewayTLSSocket(l *proxycfg.GatewayListener) (*core.Trans
 		}
 	}
 	if len(common.TlsCertificates) == 0 {
-		return nil, errors.New("it has no certificate")
+		return nil, errors.New("no TLS certificate is configured")
 	}
 	if isHTTP(l.Protocol) {
 		common.AlpnProtocols = []string{"h2", "http/1.1"}
@@ -272,7 +272,7 @@ func buildRuleMatches(rule *entry.HTTPRouteRule) (list []*route.RouteMatch) {
 	return list
 }
 
-var errJWTUnsupported = errors.New("JSON Web Tokens are not verified yet, so that no request could be allowed")
+var errJWTUnsupported = errors.New("JWT verification is not supported here yet, so all requests are denied")
 
 // buildAPIGatewayRoutes returns the routes of an entry for an API gateway.
 func buildAPIGatewayRoutes(l *proxycfg.GatewayListener, r *entry.HTTPRoute) ([]*route.Route, error) {
@@ -321,12 +321,12 @@ func buildAPIGatewayRoutes(l *proxycfg.GatewayListener, r *entry.HTTPRoute) ([]*
 func weightedClustersFor(l *proxycfg.GatewayListener, s *entry.HTTPRouteService) ([]*route.WeightedCluster_ClusterWeight, error) {
 	i := slices.IndexFunc(l.Upstreams, func(u *proxycfg.Upstream) bool { return strings.EqualFold(u.DestinationName, s.Name) })
 	if i < 0 || l.Upstreams[i].Chain == nil {
-		return nil, fmt.Errorf("the service %s is not known yet", s.Name)
+		return nil, fmt.Errorf("service %s has not been discovered yet", s.Name)
 	}
 	c := l.Upstreams[i].Chain
 	start := c.Nodes[c.StartNode]
 	if start == nil || start.Type == discochain.TypeRouter {
-		return nil, fmt.Errorf("the service %s has a router, which is not supported behind a route yet", s.Name)
+		return nil, fmt.Errorf("service %s has a service-router, which is not yet supported behind a gateway route", s.Name)
 	}
 	const whole = 100
 	splits := start.Splits
@@ -337,7 +337,7 @@ func weightedClustersFor(l *proxycfg.GatewayListener, s *entry.HTTPRouteService)
 	for _, split := range splits {
 		next := c.Nodes[split.NextNode]
 		if next == nil || next.Resolver == nil || ClusterName(c, next.Resolver.Target) == "" {
-			return nil, fmt.Errorf("the target %s is not supported yet", split.NextNode)
+			return nil, fmt.Errorf("target %s is not supported yet", split.NextNode)
 		}
 		one := &route.WeightedCluster_ClusterWeight{
 			Name:   ClusterName(c, next.Resolver.Target),

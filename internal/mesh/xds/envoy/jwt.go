@@ -52,7 +52,7 @@ func (t *translation) buildJWTAndRBACFilters(r *intention.Rules) []*hcm.HttpFilt
 			t.addResource(xds.Clusters, keys.GetName(), keys)
 		}
 		if err != nil {
-			t.addProblem("requests that need a token of the jwt-provider %s are refused: %w", p.Name, err)
+			t.addProblem("denying requests that require a JWT from jwt-provider %s: %w", p.Name, err)
 			continue
 		}
 		known.Providers = append(known.Providers, p)
@@ -124,7 +124,7 @@ func buildJWTProvider(e *entry.JWTProvider) (p *jwt.JwtProvider, jwksCluster *cl
 	return p, jwksCluster, p.ValidateAll()
 }
 
-var errNoJWKS = errors.New("it has no keys")
+var errNoJWKS = errors.New("no JWKS is configured")
 
 // buildRemoteJWKS returns the settings and the cluster for fetching a JWKS from a URL.
 func buildRemoteJWKS(name string, r *entry.RemoteJWKS) (*jwt.RemoteJwks, *cluster.Cluster, error) {
@@ -133,7 +133,7 @@ func buildRemoteJWKS(name string, r *entry.RemoteJWKS) (*jwt.RemoteJwks, *cluste
 	}
 	u, err := url.Parse(r.URI)
 	if err != nil {
-		return nil, nil, fmt.Errorf("the URI of the keys is invalid: %w", err)
+		return nil, nil, fmt.Errorf("invalid JWKS URI: %w", err)
 	}
 	port := 80
 	if u.Scheme == "https" {
@@ -141,7 +141,7 @@ func buildRemoteJWKS(name string, r *entry.RemoteJWKS) (*jwt.RemoteJwks, *cluste
 	}
 	if text := u.Port(); text != "" {
 		if port, err = strconv.Atoi(text); err != nil {
-			return nil, nil, fmt.Errorf("the URI of the keys has an invalid port: %w", err)
+			return nil, nil, fmt.Errorf("invalid port in JWKS URI: %w", err)
 		}
 	}
 	timeout, lifetime := defaultJWKSTimeout, defaultJWKSCacheDuration

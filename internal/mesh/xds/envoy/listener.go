@@ -172,7 +172,7 @@ func (t *translation) inboundHTTPFilter(name, protocol string, r *intention.Rule
 	for i := range r.Intentions {
 		for _, p := range r.Intentions[i].Permissions {
 			if err := validatePermissionRegexps(p.HTTP); err != nil {
-				t.addProblem("the intention %s denies requests, because a permission is invalid: %w", &r.Intentions[i], err)
+				t.addProblem("intention %s denies requests because one of its permissions is invalid: %w", &r.Intentions[i], err)
 			}
 		}
 	}

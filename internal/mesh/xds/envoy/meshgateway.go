@@ -44,7 +44,7 @@ func (t *translation) addMeshGatewayListeners() {
 func (t *translation) addListenerPerAddress(l *listener.Listener) {
 	all, invalid := t.Registration.ListenAddresses()
 	if len(invalid) > 0 {
-		t.addProblem("the gateway %s has invalid settings, which are ignored: %s", t.Registration.Service, strings.Join(invalid, ", "))
+		t.addProblem("ignoring invalid settings for gateway %s: %s", t.Registration.Service, strings.Join(invalid, ", "))
 	}
 	for _, a := range all {
 		one := proto.CloneOf(l)

@@ -75,7 +75,7 @@ func (p *Source) WatchResources(ctx context.Context, c *xds.Client, out *watchab
 				current = s
 				resources, errs := x.Translate(s)
 				if text := fmt.Sprint(errs); text != problems && len(errs) > 0 {
-					p.Logger.Warn("a part of a proxy's configuration cannot be sent to it", "proxy", c.Node.GetId(), logging.KeyError, text)
+					p.Logger.Warn("some of the proxy configuration could not be sent to Envoy", "proxy", c.Node.GetId(), logging.KeyError, text)
 					problems = text
 				}
 				out.Set(resources)

@@ -57,7 +57,7 @@ func (t *translation) addRouteConfig(name string, u *proxycfg.Upstream) {
 func ChainRoutes(c *discochain.Chain) ([]*route.Route, error) {
 	start := c.Nodes[c.StartNode]
 	if start == nil {
-		return nil, fmt.Errorf("the discovery chain has no node %s", c.StartNode)
+		return nil, fmt.Errorf("node %s not found in the discovery chain", c.StartNode)
 	}
 	if start.Type != discochain.TypeRouter {
 		action, err := routeToChainNode(c, c.StartNode)
@@ -84,13 +84,13 @@ func ChainRoutes(c *discochain.Chain) ([]*route.Route, error) {
 func routeToChainNode(c *discochain.Chain, nodeKey string) (*route.RouteAction, error) {
 	n := c.Nodes[nodeKey]
 	if n == nil {
-		return nil, fmt.Errorf("the discovery chain has no node %s", nodeKey)
+		return nil, fmt.Errorf("node %s not found in the discovery chain", nodeKey)
 	}
 	action := &route.RouteAction{HashPolicy: hashPolicies(n.LoadBalancer)}
 	if n.Type == discochain.TypeResolver {
 		name := ClusterName(c, n.Resolver.Target)
 		if name == "" {
-			return nil, fmt.Errorf("the target %s is not supported yet", n.Resolver.Target)
+			return nil, fmt.Errorf("target %s is not supported yet", n.Resolver.Target)
 		}
 		action.ClusterSpecifier = &route.RouteAction_Cluster{Cluster: name}
 		action.Timeout = durationOrNil(time.Duration(n.Resolver.RequestTimeout))

@@ -45,7 +45,7 @@ func (d Directory) filePath(name string) string { return filepath.Join(string(d)
 func (d Directory) Listen() (net.Listener, error) {
 	path := d.filePath(socketFile)
 	if len(path) > maxSocketPath {
-		return nil, fmt.Errorf("the path %s has %d characters, and that of a socket at most %d: choose a directory with a shorter path", path, len(path), maxSocketPath)
+		return nil, fmt.Errorf("socket path %s is too long (%d characters, the limit is %d); choose a directory with a shorter path", path, len(path), maxSocketPath)
 	}
 	if err := os.MkdirAll(string(d), 0o700); err != nil {
 		return nil, err
@@ -55,7 +55,8 @@ func (d Directory) Listen() (net.Listener, error) {
 		return nil, err
 	}
 	if runtime.GOOS != "windows" && info.Mode().Perm()&0o022 != 0 {
-		return nil, fmt.Errorf("other users could replace the certificates in %s: choose a directory that only you can change, or run chmod go-w on it", d)
+		return nil, fmt.Errorf("%s is writable by other users, who could replace the certificates; run chmod go-w on it, or "+
+			"choose a directory that only you can write to", d)
 	}
 	ln, err := netutil.ListenUnix(path)
 	if err != nil {

@@ -66,7 +66,7 @@ func (p *Source) WatchResources(ctx context.Context, c *xds.Client, out *watchab
 			resources, errs := translateSnapshot(state.Snapshot, names)
 			if text := fmt.Sprint(errs); text != problems {
 				if problems = text; len(errs) > 0 {
-					p.Logger.Warn("a part of the configuration cannot be sent to a gRPC program", "program", c.Node.GetId(), logging.KeyError, errors.Join(errs...))
+					p.Logger.Warn("some of the configuration could not be sent to the gRPC application", "application", c.Node.GetId(), logging.KeyError, errors.Join(errs...))
 				}
 			}
 			out.Set(resources)
@@ -97,8 +97,8 @@ type translation struct {
 func translateSnapshot(s *proxycfg.Snapshot, listenerNames []string) (xds.Resources, []error) {
 	t := &translation{Snapshot: s, resources: xds.Resources{}}
 	if s.Mesh != nil && s.Mesh.TLS != nil && (isStricterThanGRPCDefaults(s.Mesh.TLS.Incoming) || isStricterThanGRPCDefaults(s.Mesh.TLS.Outgoing)) {
-		t.addProblem("TLSMinVersion and CipherSuites of the mesh config entry are not applied, because gRPC does not " +
-			"accept them: use a proxy to enforce them")
+		t.addProblem("ignoring TLSMinVersion and CipherSuites in the mesh config entry because gRPC does not support them; " +
+			"use a sidecar proxy to enforce them")
 	}
 	for _, name := range listenerNames {
 		if address, ok := strings.CutPrefix(name, serverPrefix); ok {

@@ -20,14 +20,14 @@ func (t *translation) enforceableIntentions() *intention.Rules {
 	for n := range r.Intentions {
 		i := &r.Intentions[n]
 		if len(intention.JWTProviderNames(r.Intentions[n:n+1])) > 0 {
-			t.addProblem("the intention %s denies calls that need a JSON Web Token, because gRPC cannot verify one: use Envoy", i)
+			t.addProblem("intention %s denies requests that require a JWT because gRPC cannot verify JWTs; use Envoy instead", i)
 		}
 		var all []*entry.Permission
 		for at, p := range i.Permissions {
 			checked, unsupportedHeader := enforceablePermission(p)
 			if unsupportedHeader != "" {
-				t.addProblem("permission %d of the intention %s denies all calls that meet its other conditions, because gRPC cannot check the header %s: "+
-					"remove that condition, or use Envoy", at+1, i, unsupportedHeader)
+				t.addProblem("permission %d of intention %s denies all requests that match its other conditions because gRPC "+
+					"cannot match on header %s; remove that condition, or use Envoy", at+1, i, unsupportedHeader)
 			}
 			if checked != nil {
 				all = append(all, checked)

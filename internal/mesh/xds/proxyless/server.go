@@ -20,7 +20,7 @@ import (
 func (t *translation) addGRPCServerListener(name, address string) {
 	at, err := netip.ParseAddrPort(address)
 	if err != nil {
-		t.addProblem("the address of a server is invalid: %w", err)
+		t.addProblem("invalid gRPC server address: %w", err)
 		return
 	}
 	rules := envoy.RBACRules(t.enforceableIntentions(), t.Roots.TrustDomain, true)

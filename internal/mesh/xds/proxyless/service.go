@@ -28,7 +28,7 @@ func (t *translation) addUpstreamResources(u *proxycfg.Upstream) {
 	name := u.DestinationName
 	for _, n := range u.Chain.Nodes {
 		if n.Resolver != nil && isPeerClusterTarget(u.Chain, n.Resolver.Target) {
-			t.addProblem("service %s: gRPC without a proxy cannot call other clusters", name)
+			t.addProblem("service %s: proxyless gRPC cannot connect to peer clusters", name)
 			return
 		}
 	}
@@ -82,7 +82,7 @@ func (t *translation) addResolverCluster(u *proxycfg.Upstream, n *discochain.Nod
 	a := localityBuilder{used: map[netip.AddrPort]bool{}, ring: usesHashPolicy(n)}
 	for _, id := range targets {
 		if isPeerClusterTarget(u.Chain, id) {
-			t.addProblem("service %s: gRPC without a proxy cannot fail over to other clusters", u.DestinationName)
+			t.addProblem("service %s: proxyless gRPC cannot fail over to peer clusters", u.DestinationName)
 			continue
 		}
 		to := u.Chain.Targets[id]
@@ -93,7 +93,7 @@ func (t *translation) addResolverCluster(u *proxycfg.Upstream, n *discochain.Nod
 		if e := u.Endpoints[id]; e != nil {
 			known = true
 			for _, skipped := range a.addTarget(id, to.Datacenter, e) {
-				t.addProblem("service %s: the instance at %s is left out, because gRPC needs an IP address", u.DestinationName, skipped)
+				t.addProblem("service %s: skipping the instance at %s because gRPC requires an IP address", u.DestinationName, skipped)
 			}
 		}
 	}
