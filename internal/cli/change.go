@@ -68,7 +68,7 @@ const (
 func (f *Factory) Change(cmd *cobra.Command, conn *Conn) *Change {
 	c := f.registerChangeFlags(cmd, changesCluster)
 	c.conn = conn
-	cmd.Flags().StringVar(&c.yes, yesFlag, "", "do not ask for confirmation; in a protected context, --yes=`CONTEXT`")
+	cmd.Flags().StringVar(&c.yes, yesFlag, "", "skip the confirmation prompt; in a protected context, use --yes=`CONTEXT`")
 	cmd.Flags().Lookup(yesFlag).NoOptDefVal = "true"
 	return c
 }
@@ -81,7 +81,7 @@ func (f *Factory) FileChange(cmd *cobra.Command) *Change {
 
 func (f *Factory) registerChangeFlags(cmd *cobra.Command, scope string) *Change {
 	c := &Change{f: f, out: f.Output(cmd)}
-	cmd.Flags().BoolVar(&c.dryRun, dryRunFlag, false, "show what would be done, and change nothing")
+	cmd.Flags().BoolVar(&c.dryRun, dryRunFlag, false, "show what would be done without making changes")
 	if cmd.Annotations == nil {
 		cmd.Annotations = map[string]string{}
 	}
@@ -92,7 +92,7 @@ func (f *Factory) registerChangeFlags(cmd *cobra.Command, scope string) *Change 
 		c.sink = NewSink(c.out, changeRecordView)
 		err := run(cmd, args)
 		if c.omitted > 0 {
-			if addErr := c.sink.Add(changeRecord{Message: fmt.Sprintf("and %d more (-v lists all)", c.omitted)}); err == nil {
+			if addErr := c.sink.Add(changeRecord{Message: fmt.Sprintf("and %d more (use -v to list all)", c.omitted)}); err == nil {
 				err = addErr
 			}
 		}
@@ -114,7 +114,7 @@ const maxListed = 10
 // which lists all. It is for commands that may make thousands of changes.
 func (c *Change) LimitOutput(cmd *cobra.Command) {
 	c.brief = true
-	cmd.Flags().BoolVarP(&c.verbose, "verbose", "v", false, "list every change, not only the first 10")
+	cmd.Flags().BoolVarP(&c.verbose, "verbose", "v", false, "list all changes instead of the first 10")
 }
 
 // ChangesCluster reports whether cmd modifies a cluster.
@@ -195,21 +195,21 @@ func (c *Change) promptIfRequired(description string) (bool, error) {
 			return true, nil
 		}
 		if c.yes != "" && c.yes != "true" {
-			return false, Failf("--yes=%s is not the name of the context in use, which is %s. Nothing was changed.", c.yes, name)
+			return false, Failf("--yes=%s does not match the current context, %s. Nothing was changed.", c.yes, name)
 		}
 		if !c.f.CanPrompt() {
-			return false, Failf("Context %s is protected. To %s, give --yes=%s. Nothing was changed.", name, description, name)
+			return false, Failf("Context %s is protected. To %s, pass --yes=%s. Nothing was changed.", name, description, name)
 		}
-		input, err := c.f.promptLine(fmt.Sprintf("About to %s%s.\nThe context is protected: type its name to continue: ", description, c.describeTargetCluster()))
+		input, err := c.f.promptLine(fmt.Sprintf("About to %s%s.\nThis context is protected. Type its name to continue: ", description, c.describeTargetCluster()))
 		if err == nil && input != name {
 			err = Failf("The name does not match the context. Nothing was changed.")
 		}
 		return err == nil, err
 	case c.yes != "" && c.yes != "true":
-		return false, Failf("--yes=%s does not match a protected context in use. Nothing was changed.", c.yes)
+		return false, Failf("--yes=%s was specified, but no protected context is in use. Nothing was changed.", c.yes)
 	case c.needsConfirm && c.yes == "":
 		if !c.f.CanPrompt() {
-			return false, Failf("To %s%s, give --yes. Nothing was changed.", description, c.describeTargetCluster())
+			return false, Failf("To %s%s, pass --yes. Nothing was changed.", description, c.describeTargetCluster())
 		}
 		ok, err := c.f.Confirm(fmt.Sprintf("About to %s%s.\nContinue?", description, c.describeTargetCluster()))
 		if err == nil && !ok {
@@ -240,7 +240,7 @@ func (f *Factory) promptLine(question string) (string, error) {
 	line, err := bufio.NewReader(f.Streams.In).ReadString('\n')
 	if err != nil && (err != io.EOF || line == "") {
 		fmt.Fprintln(f.Streams.Err)
-		return "", Failf("No answer was given. Nothing was changed.")
+		return "", Failf("No confirmation received. Nothing was changed.")
 	}
 	return strings.TrimSpace(line), nil
 }

@@ -95,7 +95,7 @@ func (f *Factory) ConnFromSettings(settings map[string]string) (*Conn, error) {
 	flags := connectionFlags(false)
 	for name, value := range settings {
 		if err := flags.Set(name, value); err != nil {
-			return nil, fmt.Errorf("set %s of the connection: %w", name, err)
+			return nil, fmt.Errorf("apply connection setting %s: %w", name, err)
 		}
 	}
 	c := agentconn.New(env, flags)

@@ -33,7 +33,7 @@ func isUnimplementedConsulCommand(parent *cobra.Command, name string) bool {
 // command, a note that it is not implemented. The latter has no suggestions, because the user did not mistype.
 func unknownCommandHint(parent *cobra.Command, name string) string {
 	if isUnimplementedConsulCommand(parent, name) {
-		return "; it is a command of Consul that this version of " + parent.Root().Name() + " does not implement yet. Nothing was done"
+		return "; this is a Consul command that " + parent.Root().Name() + " does not implement yet. Nothing was done"
 	}
 	return suggestCommand(parent, name)
 }

@@ -51,7 +51,7 @@ func TestInvalidContextsFile(t *testing.T) {
 	if err := os.WriteFile(file, []byte("{\n\"contexts\":"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	broken := "Error connecting to the agent: " + file + ":2: unexpected EOF; correct the contexts file, or move it away\n"
+	broken := "Error connecting to the agent: " + file + ":2: unexpected EOF; fix or remove the contexts file\n"
 	for _, c := range []struct {
 		name, args, variable string
 		err                  string
@@ -206,14 +206,14 @@ func TestReadOnlyAndProtectedContexts(t *testing.T) {
 	}{
 		{name: "read-only: reading works", args: "trial get", context: contextfile.Context{ReadOnly: true}, requests: 1},
 		{name: "read-only: writing is refused before any request", args: "trial put", context: contextfile.Context{ReadOnly: true}, code: 1,
-			err: "Context prod is read-only: this command makes changes, so no request was sent."},
+			err: "Context prod is read-only and this command makes changes, so no request was sent."},
 		{name: "read-only: --yes does not help", args: "trial put --yes=prod", context: contextfile.Context{ReadOnly: true}, code: 1, err: "Context prod is read-only"},
 		{name: "read-only: detailed exit code", args: "trial put -exit-codes=detailed", context: contextfile.Context{ReadOnly: true}, code: 12, err: "Context prod is read-only"},
 		{name: "read-only: a command that does not ask is refused by the client", args: "trial sneak", context: contextfile.Context{ReadOnly: true}, code: 1, err: "Delete \""},
 		{name: "protected: without a terminal the name is demanded", args: "trial put", context: contextfile.Context{Protected: true}, code: 1,
-			err: "Context prod is protected. To write key k, give --yes=prod. Nothing was changed.\n"},
+			err: "Context prod is protected. To write key k, pass --yes=prod. Nothing was changed.\n"},
 		{name: "protected: --yes alone is not enough", args: "trial put --yes", context: contextfile.Context{Protected: true}, code: 1, err: "Context prod is protected."},
-		{name: "protected: another name is refused", args: "trial put --yes=staging", context: contextfile.Context{Protected: true}, code: 1, err: "--yes=staging is not the name of the context in use, which is prod."},
+		{name: "protected: another name is refused", args: "trial put --yes=staging", context: contextfile.Context{Protected: true}, code: 1, err: "--yes=staging does not match the current context, prod."},
 		{name: "protected: the name", args: "trial put -yes=prod", context: contextfile.Context{Protected: true}, out: "Written: k\n", requests: 1},
 		{name: "protected: the name typed", args: "trial put", in: "prod\n", terminal: true, context: contextfile.Context{Protected: true}, out: "Written: k\n", requests: 1,
 			err: "About to write key k, in context prod (http://127.0.0.1:"},
@@ -283,7 +283,7 @@ func TestTokenCommands(t *testing.T) {
 		{"output of the command", "echo secret", "secret", ""},
 		{"blanks around it", "printf '  secret  \\n\\n'", "secret", ""},
 		{"fails", "echo no >&2; exit 3", "", "no\nError connecting to the agent: token command from --token-command: \"echo no >&2; exit 3\": exit status 3"},
-		{"prints nothing", "true", "", "Error connecting to the agent: token command from --token-command: \"true\" printed nothing"},
+		{"prints nothing", "true", "", "Error connecting to the agent: token command from --token-command: \"true\" produced no output"},
 		{"prints two lines", "echo a; echo b", "", "Error connecting to the agent: token command from --token-command: \"echo a; echo b\" printed more than one line"},
 	} {
 		t.Run(c.name, func(t *testing.T) {

@@ -30,20 +30,21 @@ func ExitCodes() []struct {
 		Code    int
 		Meaning string
 	}{
-		{ExitOK, "success; also `-h`, and `monitor` ended by Ctrl-C"},
-		{ExitError, "any failure, including invalid options and arguments; a command group called without a command"},
-		{ExitNoMatch, "`members`: no member matches; `check`: a check is critical (1 is a warning); `diff`, `kv diff`: an error without a code of its own, such as an invalid file"},
-		{ExitUnknown, "`check`, `health`, `doctor`, `why`: the state is unknown, because the data is filtered by ACLs, stale or out of sync"},
-		{failure.Unavailable.ExitCode(), "detailed: the agent or the datacenter cannot be reached"},
+		{ExitOK, "success, including `-h` and stopping `monitor` with Ctrl-C"},
+		{ExitError, "general failure, including invalid flags or arguments and a missing subcommand"},
+		{ExitNoMatch, "`members`: no members match; `check`: a check is critical (1 means warning); `diff`, `kv diff`: an " +
+			"error that has no specific code, such as an invalid file"},
+		{ExitUnknown, "`check`, `health`, `doctor`, `why`: the state is unknown because the data is filtered by ACLs, stale or out of sync"},
+		{failure.Unavailable.ExitCode(), "detailed: the agent or datacenter is unreachable"},
 		{failure.NoLeader.ExitCode(), "detailed: the cluster has no leader"},
-		{failure.PermissionDenied.ExitCode(), "detailed: the token lacks the permission, or the context is read-only"},
+		{failure.PermissionDenied.ExitCode(), "detailed: permission denied, or the context is read-only"},
 		{failure.NotFound.ExitCode(), "detailed: the object does not exist"},
-		{failure.Conflict.ExitCode(), "detailed: a check-and-set or lock operation was refused"},
+		{failure.Conflict.ExitCode(), "detailed: a check-and-set or lock operation failed due to a conflict"},
 		{failure.Timeout.ExitCode(), "detailed: timeout, or the outcome of a write is unknown"},
 		{ExitUnhealthy, "detailed: a member, service or check is unhealthy"},
-		{ExitUnknownCommand, "unknown command or none; nothing was done"},
-		{ExitInterrupted, "ended by Ctrl-C"},
-		{ExitTerminated, "ended by SIGTERM"},
+		{ExitUnknownCommand, "unknown or missing command; nothing was done"},
+		{ExitInterrupted, "interrupted by Ctrl-C"},
+		{ExitTerminated, "terminated by SIGTERM"},
 	}
 }
 

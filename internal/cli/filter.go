@@ -25,7 +25,7 @@ type Filter struct {
 // it conflicts with other flags.
 func (f *Factory) Filter(cmd *cobra.Command, checkConflicts func() error) *Filter {
 	l := &Filter{checkConflicts: checkConflicts, context: cmd.Context}
-	cmd.Flags().Var(l, jqFlag, "filter the JSON with a jq `EXPRESSION`; a string is printed without quotes")
+	cmd.Flags().Var(l, jqFlag, "filter JSON output with a jq `EXPRESSION`; strings are printed without quotes")
 	// Names are fixed; this fails only for a flag that does not exist.
 	_ = cmd.RegisterFlagCompletionFunc(jqFlag, cobra.NoFileCompletions)
 	return l

@@ -45,10 +45,10 @@ func (f *Factory) addGlobalFlags(root *cobra.Command) {
 		// Names are fixed; this fails only for a flag that does not exist.
 		_ = root.RegisterFlagCompletionFunc(name, cobra.FixedCompletions(c.allowed, cobra.ShellCompDirectiveNoFileComp))
 	}
-	add("color", "`WHEN` to use colour: auto, always or never", &enumFlag{
+	add("color", "`WHEN` to use color: auto, always or never", &enumFlag{
 		value: "auto", allowed: []string{"auto", "always", "never"}, onSet: func(s string) { f.Streams.ColorMode = s },
 	})
-	add(exitCodesFlag, "`KIND` of exit codes: consul (0, 1, 2) or detailed", &enumFlag{
+	add(exitCodesFlag, "exit code `STYLE`: consul (0, 1, 2) or detailed", &enumFlag{
 		value: "consul", allowed: []string{"consul", "detailed"}, onSet: func(s string) { f.exitCodes = s },
 	})
 }
@@ -57,16 +57,16 @@ func (f *Factory) addGlobalFlags(root *cobra.Command) {
 // reference.
 func OtherVariables() []struct{ Name, Meaning string } {
 	return []struct{ Name, Meaning string }{
-		{agentconn.ContextEnv, "name of the context to use; --context has precedence"},
-		{exitCodesEnv, "detailed: use exit codes 10 to 16 for the kinds of failure; --exit-codes has precedence"},
-		{noPromptEnv, "any value: never prompt; commands that need a confirmation fail"},
-		{pagerEnv, "pager for help that does not fit on the terminal; empty or cat disables it"},
-		{commonPagerEnv, "used if " + pagerEnv + " is not set; without either, help is not paged"},
-		{"NO_COLOR", "any value: no colour; --color has precedence"},
-		{"CLICOLOR_FORCE", "any value but 0: use colour in pipes, too"},
-		{"CLICOLOR", "0: no colour"},
-		{"COLUMNS", "width of the terminal"},
-		{"LINES", "height of the terminal"},
-		{"XDG_CONFIG_HOME", "directory of ctl/config.json, the file of contexts (default ~/.config)"},
+		{agentconn.ContextEnv, "name of the context to use; --context takes precedence"},
+		{exitCodesEnv, "set to \"detailed\" to report the type of failure with exit codes 10 to 16; --exit-codes takes precedence"},
+		{noPromptEnv, "set to any value to disable prompts; commands that require confirmation then fail"},
+		{pagerEnv, "pager for help that does not fit on the screen; set to \"cat\" or an empty string to disable paging"},
+		{commonPagerEnv, "used if " + pagerEnv + " is not set; if neither is set, help is not paged"},
+		{"NO_COLOR", "set to any value to disable color; --color takes precedence"},
+		{"CLICOLOR_FORCE", "set to any value except 0 to use color even when output is piped"},
+		{"CLICOLOR", "set to 0 to disable color"},
+		{"COLUMNS", "terminal width"},
+		{"LINES", "terminal height"},
+		{"XDG_CONFIG_HOME", "base directory for the contexts file, ctl/config.json (default ~/.config)"},
 	}
 }

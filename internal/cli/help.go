@@ -33,13 +33,13 @@ func writeHelp(w io.Writer, cmd *cobra.Command) {
 				fmt.Fprintf(w, "  %-*s  %s\n", sub.NamePadding(), sub.Name(), sub.Short)
 			}
 		}
-		fmt.Fprintf(w, "\nRun `%s COMMAND -h` for the options of a command.\n", cmd.CommandPath())
+		fmt.Fprintf(w, "\nRun `%s COMMAND -h` for more information about a command.\n", cmd.CommandPath())
 		if !cmd.HasParent() {
 			fmt.Fprint(w, "\nTopics:\n")
 			for _, t := range Topics() {
 				fmt.Fprintf(w, "  %-18s  %s\n", t.Name, t.Short)
 			}
-			fmt.Fprintf(w, "\nRun `%s help TOPIC` to read one.\n", cmd.Name())
+			fmt.Fprintf(w, "\nRun `%s help TOPIC` to read a help topic.\n", cmd.Name())
 		}
 		return
 	}

@@ -14,7 +14,7 @@ func (f *Factory) ReadData(arg string) ([]byte, error) {
 	switch {
 	case arg == "-":
 		if f.Streams.InTerminal {
-			fmt.Fprintln(f.Streams.Err, "Reading from standard input; end with Ctrl-D (Ctrl-Z on Windows).")
+			fmt.Fprintln(f.Streams.Err, "Reading from stdin; press Ctrl-D (Ctrl-Z on Windows) to finish.")
 		}
 		data, err := io.ReadAll(f.Streams.In)
 		if err != nil {

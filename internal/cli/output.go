@@ -115,7 +115,7 @@ func (o *Output) checkJQConflict() error {
 	if !o.filter.Enabled() || o.format == formatPretty || o.format == formatJSON || o.format == formatJSONL {
 		return nil
 	}
-	return fmt.Errorf("--%s filters JSON: it can be combined with -o json and -o jsonl, not with -o %s", jqFlag, o.format)
+	return fmt.Errorf("--%s can only be combined with -o json or -o jsonl, not with -o %s", jqFlag, o.format)
 }
 
 // effectiveFormat returns the format of the results: the one given, or formatJQ with --jq. With -o jsonl the

@@ -147,7 +147,7 @@ func TestFormatErrors(t *testing.T) {
 		{Name: "template that fails", Args: "boxes -o go-template={{index", Code: 1, Err: `invalid argument`},
 		{Name: "filter that does not parse", Args: "boxes --jq .[]|}", Code: 1, Err: `invalid argument ".[]|}" for "--jq" flag: column 5: unexpected token "}"` + "\n\nUsage: ctl boxes"},
 		{Name: "filter with an unknown function", Args: "boxes --jq .[]|nome", Code: 1, Err: `invalid argument ".[]|nome" for "--jq" flag: column 5: function not defined: nome/0` + "\n"},
-		{Name: "filter of a table", Args: "boxes --jq . -o table", Code: 1, Err: `invalid argument "table" for "-o, --format" flag: --jq filters JSON: it can be combined with -o json and -o jsonl, not with -o table`},
+		{Name: "filter of a table", Args: "boxes --jq . -o table", Code: 1, Err: `invalid argument "table" for "-o, --format" flag: --jq can only be combined with -o json or -o jsonl, not with -o table`},
 		{Name: "filter of a template, flags in the other order", Args: "boxes -o go-template={{.}} --jq .", Code: 1, Err: `invalid argument "." for "--jq" flag: --jq filters JSON:`},
 		{Name: "filter that does not fit", Args: "boxes --jq .[].Name,.[].Name.x", Code: 1, Out: "b1\nbox-2\n", Err: `--jq: expected an object but got: string ("b1")` + "\n"},
 		{Name: "filter that does not fit a row", Args: "boxes -o jsonl --jq .Name,.Name.x", Code: 1, Out: "b1\n", Err: `{` + "\n" + `    "Class": "internal",` + "\n" + `    "Message": "--jq: expected an object but got: string (\"b1\")"`},

@@ -45,7 +45,7 @@ func (f *Factory) Progress(cmd *cobra.Command) *Progress {
 	p := &Progress{f: f}
 	words := []string{progressAuto, progressJSON, progressNone}
 	flag := &enumFlag{value: progressAuto, allowed: words, onSet: func(s string) { p.mode = s }}
-	cmd.Flags().Var(flag, progressFlag, "`HOW` to show progress on standard error: auto (a bar, on a terminal), json or none")
+	cmd.Flags().Var(flag, progressFlag, "`MODE` for progress output on stderr: auto (a progress bar on terminals), json or none")
 	// Names are fixed; this fails only for a flag that does not exist.
 	_ = cmd.RegisterFlagCompletionFunc(progressFlag, cobra.FixedCompletions(words, cobra.ShellCompDirectiveNoFileComp))
 	return p

@@ -75,14 +75,15 @@ func (f *Factory) reportAndExitCode(cmd *cobra.Command, err error) int {
 		if e.help.HasSubCommands() {
 			writeHelp(f.Streams.Err, e.help)
 		} else {
-			fmt.Fprintf(f.Streams.Err, "Usage: %s\nRun `%s -h` for examples and options.\n", UsageLine(e.help), e.help.CommandPath())
+			fmt.Fprintf(f.Streams.Err, "Usage: %s\nRun `%s -h` for examples and flags.\n", UsageLine(e.help), e.help.CommandPath())
 		}
 	}
 	if isExitError && e.group != nil && !wantsJSONErrors(cmd) {
 		fmt.Fprintf(f.Streams.Err, "\nRun `%s -h` to list the commands.\n", e.group.CommandPath())
 	}
 	if f.conn.Incomplete() {
-		fmt.Fprintln(f.Streams.Err, "The result is incomplete: the token may not read everything. `ctl acl explain RESOURCE:ACCESS NAME` shows whether it has a right.")
+		fmt.Fprintln(f.Streams.Err, "Results filtered by ACLs: the token lacks permission to read some of them. Run `ctl acl "+
+			"explain RESOURCE:ACCESS NAME` to check a permission.")
 	}
 	if err == nil {
 		err = f.Streams.Out.Err()

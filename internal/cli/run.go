@@ -24,7 +24,7 @@ func Group(name, short, examples string, commands ...*cobra.Command) *cobra.Comm
 		Args:    cobra.ArbitraryArgs,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if len(args) == 0 {
-				return Usagef(cmd, "%s: a command is missing", cmd.CommandPath())
+				return Usagef(cmd, "%s: missing subcommand", cmd.CommandPath())
 			}
 			return unknownCommandError(cmd, ExitError, "unknown command %q for %q%s", args[0], cmd.CommandPath(), unknownCommandHint(cmd, args[0]))
 		},
@@ -55,7 +55,7 @@ func (f *Factory) Root(name, short, long string, version *cobra.Command, command
 		case *showVersion:
 			return version.RunE(version, nil)
 		case len(args) == 0:
-			return &exitError{code: ExitUnknownCommand, err: errors.New("a command is missing" + f.dashboardHint(cmd)), help: cmd}
+			return &exitError{code: ExitUnknownCommand, err: errors.New("missing command" + f.dashboardHint(cmd)), help: cmd}
 		default:
 			return unknownCommandError(cmd, ExitUnknownCommand, "unknown command %q%s", args[0], unknownCommandHint(cmd, args[0]))
 		}
@@ -71,7 +71,7 @@ func (f *Factory) Root(name, short, long string, version *cobra.Command, command
 		}
 		if invalid, ok := errors.AsType[*pflag.InvalidValueError](err); ok {
 			if takes := describeFlagValues(invalid.GetFlag()); takes != "" {
-				return Usagef(cmd, "invalid argument %q for \"--%s\" flag: it takes %s", invalid.GetValue(), invalid.GetFlag().Name, takes)
+				return Usagef(cmd, "invalid argument %q for \"--%s\" flag: expected %s", invalid.GetValue(), invalid.GetFlag().Name, takes)
 			}
 		}
 		return Usagef(cmd, "%w", err)
@@ -91,9 +91,9 @@ func describeFlagValues(flag *pflag.Flag) string {
 	case kind == "duration":
 		return `a duration with a unit, such as "30s" or "5m"`
 	case strings.HasPrefix(kind, "uint"):
-		return "a whole number, 0 or more"
+		return "a non-negative integer"
 	case strings.HasPrefix(kind, "int"):
-		return "a whole number"
+		return "an integer"
 	case strings.HasPrefix(kind, "float"):
 		return "a number"
 	}
@@ -104,7 +104,7 @@ func describeFlagValues(flag *pflag.Flag) string {
 func (f *Factory) newHelpCommand(root *cobra.Command) *cobra.Command {
 	return &cobra.Command{
 		Use:   "help [COMMAND...|TOPIC]",
-		Short: "Show the help of a command or a topic",
+		Short: "Show help for a command or topic",
 		RunE: func(_ *cobra.Command, args []string) error {
 			cmd := root
 			for i, name := range args {
@@ -150,7 +150,7 @@ func (f *Factory) dashboardHint(root *cobra.Command) string {
 	if dash, _, err := root.Find([]string{"dashboard"}); err != nil || dash == root || !f.Streams.OutTerminal {
 		return ""
 	}
-	return ": `" + root.Name() + " dash` opens the dashboard"
+	return "; run `" + root.Name() + " dash` to open the dashboard"
 }
 
 // Run executes the command line args with root, prints any error and returns the exit code. args excludes the binary

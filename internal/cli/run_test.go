@@ -52,20 +52,20 @@ func newDemoCommand(f *cli.Factory) *cobra.Command {
 func TestExitCodesAndStreams(t *testing.T) {
 	clitest.Check(t, newDemoCommand, []clitest.Case{
 		{Name: "success", Args: "demo say", Out: "something\n"},
-		{Name: "no command at all", Args: "", Code: 127, Err: "a command is missing\n\nTest.\n"},
+		{Name: "no command at all", Args: "", Code: 127, Err: "missing command\n\nTest.\n"},
 		{Name: "unknown command", Args: "frob", Code: 127, Err: "unknown command \"frob\"\n\nRun `ctl -h` to list the commands.\n"},
 		{Name: "unknown command with flags", Args: "frob -o json", Code: 127, Err: "unknown command \"frob\"\n"},
 		{Name: "unknown command, nearly right", Args: "dmeo", Code: 127, Err: "unknown command \"dmeo\"; did you mean ctl demo?\n"},
-		{Name: "a command of Consul's that is missing", Args: "acl -name x", Code: 127, Err: "unknown command \"acl\"; it is a command of Consul that this version of ctl does not implement yet. Nothing was done\n"},
-		{Name: "help of a command of Consul's that is missing", Args: "help acl", Code: 127, Err: "unknown command or topic \"acl\"; it is a command of Consul that this version of ctl does not implement yet. Nothing was done\n"},
-		{Name: "group alone", Args: "demo", Code: 1, Err: "ctl demo: a command is missing\n\nTry things.\n"},
+		{Name: "a command of Consul's that is missing", Args: "acl -name x", Code: 127, Err: "unknown command \"acl\"; this is a Consul command that ctl does not implement yet. Nothing was done\n"},
+		{Name: "help of a command of Consul's that is missing", Args: "help acl", Code: 127, Err: "unknown command or topic \"acl\"; this is a Consul command that ctl does not implement yet. Nothing was done\n"},
+		{Name: "group alone", Args: "demo", Code: 1, Err: "ctl demo: missing subcommand\n\nTry things.\n"},
 		{Name: "unknown command of a group", Args: "demo sya", Code: 1, Err: "unknown command \"sya\" for \"ctl demo\"; did you mean ctl demo say?\n\nRun `ctl demo -h` to list the commands.\n"},
 		{Name: "command of a group, without the group", Args: "say", Code: 127, Err: "unknown command \"say\"; did you mean ctl demo say?\n"},
 		{Name: "unknown flag", Args: "demo put -formta json", Code: 1, Err: "unknown flag: --formta; did you mean --format?\n\nUsage: ctl demo put [options] KEY\n"},
 		{Name: "wrong value of a flag", Args: "demo put -format xml", Code: 1, Err: "invalid argument \"xml\" for \"-o, --format\" flag: must be one of: pretty, table, wide, json, yaml, jsonl, name, go-template=TEMPLATE, go-template-file=FILE\n"},
 		{Name: "flag without its value", Args: "demo put -token", Code: 1, Err: "flag needs an argument: --token\n"},
 		{Name: "plain error", Args: "demo fail plain", Code: 1, Err: "plain\n"},
-		{Name: "usage error", Args: "demo fail usage", Code: 1, Err: "wrong use\n\nUsage: ctl demo fail HOW\nRun `ctl demo fail -h` for examples and options.\n"},
+		{Name: "usage error", Args: "demo fail usage", Code: 1, Err: "wrong use\n\nUsage: ctl demo fail HOW\nRun `ctl demo fail -h` for examples and flags.\n"},
 		{Name: "no match", Args: "demo fail nomatch", Code: 2},
 		{Name: "already reported", Args: "demo fail reported", Code: 1},
 		{Name: "help with one dash", Args: "demo say -help", Out: "Say something.\n\nUsage:\n  ctl demo say\n" + globalHelp},
@@ -81,10 +81,10 @@ func TestExitCodesAndStreams(t *testing.T) {
 
 const globalHelp = `
 Global Options:
-      --color WHEN        WHEN to use colour: auto, always or never
-                          (default "auto")
-      --exit-codes KIND   KIND of exit codes: consul (0, 1, 2) or
-                          detailed (default "consul")
+      --color WHEN         WHEN to use color: auto, always or never
+                           (default "auto")
+      --exit-codes STYLE   exit code STYLE: consul (0, 1, 2) or detailed
+                           (default "consul")
 `
 
 const putHelp = `Put.
@@ -98,26 +98,26 @@ Usage:
 Command Options:
   -o, --format FORMAT   output FORMAT: pretty, table, wide, json, yaml,
                         jsonl, name or go-template=TEMPLATE (default "pretty")
-      --jq EXPRESSION   filter the JSON with a jq EXPRESSION; a string is
-                        printed without quotes
+      --jq EXPRESSION   filter JSON output with a jq EXPRESSION; strings
+                        are printed without quotes
 
 HTTP API Options:
-      --http-addr ADDRESS       ADDRESS of the agent: host:port, http://,
+      --http-addr ADDRESS       agent ADDRESS: host:port, http://,
                                 https:// or unix:///path (default
                                 http://127.0.0.1:8500)
       --token TOKEN             ACL TOKEN to send with the request
-      --token-file FILE         FILE that holds the ACL token
-      --token-command COMMAND   COMMAND whose output is the ACL token
-      --ca-file FILE            FILE with the CA certificates to trust
-      --ca-path DIR             DIR with the CA certificates to trust
-      --client-cert FILE        FILE with the client certificate, with
-                                --client-key
-      --client-key FILE         FILE with the key of the client certificate
-      --tls-server-name NAME    NAME to expect in the agent's certificate
+      --token-file FILE         FILE containing the ACL token
+      --token-command COMMAND   COMMAND that prints the ACL token
+      --ca-file FILE            FILE containing trusted CA certificates
+      --ca-path DIR             DIR containing trusted CA certificates
+      --client-cert FILE        client certificate FILE; requires --client-key
+      --client-key FILE         private key FILE for the client certificate
+      --tls-server-name NAME    server NAME to verify in the agent's
+                                certificate
       --datacenter NAME         NAME of the datacenter to query (default:
-                                the agent's own)
-      --stale                   accept an answer from any server, even if
-                                it is outdated
+                                the agent's datacenter)
+      --stale                   allow any server to respond, even with
+                                stale data
       --context NAME            NAME of the context to use; see "ctl context"
 ` + globalHelp
 
@@ -213,11 +213,11 @@ func TestHints(t *testing.T) {
 		want     []string
 	}{
 		{"refused, default flag", nil, nil, []string{"-http-addr", closed},
-			[]string{"connection refused", "Agent address: http://" + closed + " (from --http-addr)", "Check that an agent is running there"}},
+			[]string{"connection refused", "Agent address: http://" + closed + " (from --http-addr)", "Check that an agent is running at this address"}},
 		{"refused, from the environment", nil, map[string]string{"CONSUL_HTTP_ADDR": closed}, nil,
 			[]string{"(from CONSUL_HTTP_ADDR)"}},
 		{"outcome unknown", &clitest.Response{Status: 503, Header: http.Header{"X-Ctl-Outcome": {"unknown"}}, Body: "leadership lost"}, nil, nil,
-			[]string{"outcome unknown: Unexpected response code: 503 (leadership lost)", "Read the data before you try again", "-cas"}},
+			[]string{"outcome unknown: Unexpected response code: 503 (leadership lost)", "Check the current state before you retry", "-cas"}},
 		{"no server responded", &clitest.Response{Status: 500, Header: http.Header{"X-Ctl-Kind": {"unavailable"}}, Body: "connect to 10.0.0.1"}, nil, nil,
 			[]string{"Unexpected response code: 500 (connect to 10.0.0.1)", "Nothing was changed. Try again"}},
 		{"no leader by the kind, whatever the text", &clitest.Response{Status: 500, Header: http.Header{"X-Ctl-Kind": {"no-leader"}}, Body: "an election"}, nil, nil,
@@ -226,9 +226,9 @@ func TestHints(t *testing.T) {
 		{"no access control", &clitest.Response{Status: 401, Body: "ACL support disabled"}, nil, nil, []string{"ctl acl init"}},
 		{"denied without a token", &clitest.Response{Status: 403, Body: "Permission denied"}, nil, nil, []string{"No token was sent"}},
 		{"denied with a token", &clitest.Response{Status: 403, Body: "ACL not found"}, map[string]string{"CONSUL_HTTP_TOKEN": "secret"}, nil,
-			[]string{"The token was taken from CONSUL_HTTP_TOKEN."}},
+			[]string{"The token came from CONSUL_HTTP_TOKEN."}},
 		{"no leader", &clitest.Response{Status: 500, Body: "No cluster leader"}, nil, nil, []string{"ctl operator raft list-peers -stale"}},
-		{"HTTPS to an HTTP port", &clitest.Response{}, map[string]string{"CTL_HTTP_SSL": "true"}, nil, []string{"The agent uses HTTP"}},
+		{"HTTPS to an HTTP port", &clitest.Response{}, map[string]string{"CTL_HTTP_SSL": "true"}, nil, []string{"The agent expects HTTP"}},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()
@@ -288,7 +288,7 @@ func TestResponseLost(t *testing.T) {
 	}()
 	got := clitest.Do(t, newDemoCommand, clitest.Run{Args: []string{"-http-addr", l.Addr().String(), "demo", "put", "k"}})
 	if got.Code != 1 || !strings.Contains(got.Err, "outcome unknown: the request was sent, but no response was received") ||
-		!strings.Contains(got.Err, "Read the data before you try again") {
+		!strings.Contains(got.Err, "Check the current state before you retry") {
 		t.Errorf("exit code %d, error\n%s", got.Code, got.Err)
 	}
 }
@@ -302,7 +302,7 @@ func TestErrorsAsJSON(t *testing.T) {
     "Status": 403,
     "Address": %q,
     "AddressFrom": "CTL_HTTP_ADDR",
-    "Hint": "No token was sent. Give one with --token-file, --token-command, CTL_HTTP_TOKEN_FILE or a context."
+    "Hint": "No token was sent. Provide one with --token-file, --token-command, CTL_HTTP_TOKEN_FILE or a context."
 }
 `, agent.URL)
 	if got.Err != want || got.Code != 1 {
@@ -383,12 +383,12 @@ func TestFlagErrorsNameTheType(t *testing.T) {
 		return cmd
 	}
 	for _, c := range []struct{ arg, want string }{
-		{"-int=abc", `invalid argument "abc" for "--int" flag: it takes a whole number`},
-		{"-int=99999999999999999999", "it takes a whole number"},
-		{"-uint=-1", "it takes a whole number, 0 or more"},
-		{"-float=x", "it takes a number"},
-		{"-bool=x", "it takes true or false"},
-		{"-time=5", `it takes a duration with a unit, such as "30s" or "5m"`},
+		{"-int=abc", `invalid argument "abc" for "--int" flag: expected an integer`},
+		{"-int=99999999999999999999", "expected an integer"},
+		{"-uint=-1", "expected a non-negative integer"},
+		{"-float=x", "expected a number"},
+		{"-bool=x", "expected true or false"},
+		{"-time=5", `expected a duration with a unit, such as "30s" or "5m"`},
 	} {
 		got := clitest.Do(t, newCommand, clitest.Run{Args: []string{"x", c.arg}})
 		if got.Code != 1 || !strings.Contains(got.Err, c.want) || strings.Contains(got.Err, "strconv") {

@@ -89,7 +89,7 @@ func TestTLS(t *testing.T) {
 		{"everything by CONSUL_*", closed, nil, map[string]string{"CONSUL_HTTP_SSL": "true", "CONSUL_CACERT": caFile, "CONSUL_CLIENT_CERT": clientCert, "CONSUL_CLIENT_KEY": clientKey}, nil},
 		{"everything by flags", "https://" + closed, []string{"-ca-file", caFile, "-client-cert", clientCert, "-client-key", clientKey, "-tls-server-name", "server.dc1.consul"}, nil, nil},
 		{"authority not named", "https://" + open, nil, nil, []string{"x509", "--ca-file or CTL_CACERT"}},
-		{"another authority", "https://" + serve(&foreign, 0), []string{"-ca-file", caFile}, nil, []string{"unknown authority", "not issued by an authority in " + caFile + " (from --ca-file)"}},
+		{"another authority", "https://" + serve(&foreign, 0), []string{"-ca-file", caFile}, nil, []string{"unknown authority", "not signed by any CA in " + caFile + " (from --ca-file)"}},
 		{"expired", "https://" + serve(&old, 0), []string{"-ca-file", caFile}, nil, []string{"expired", "check the clocks"}},
 		{"another name", "https://" + open, []string{"-ca-file", caFile, "-tls-server-name", "server.dc2.consul"}, nil, []string{"server.dc2.consul", "--tls-server-name"}},
 		{"not for a server", "https://" + serve(&cliOnly, 0), []string{"-ca-file", caFile, "-tls-server-name", "localhost"}, nil, []string{"x509", "--ca-file"}},
@@ -99,8 +99,8 @@ func TestTLS(t *testing.T) {
 		{"key of another", "https://" + closed, []string{"-client-cert", clientCert, "-client-key", foreignKey}, nil, []string{"does not match", "--client-key " + foreignKey}},
 		{"certificate without key", "https://" + closed, []string{"-client-cert", clientCert}, nil, []string{"both client cert and client key", "--client-cert " + clientCert}},
 		{"no such file", "https://" + open, []string{"-ca-file", "gone.pem"}, nil, []string{"gone.pem", "no such file"}},
-		{"plain on TLS", "http://" + open, nil, nil, []string{"HTTPS", "use https:// in the address"}},
-		{"TLS on plain", "https://" + plain, nil, nil, []string{"uses HTTP on this port, not HTTPS"}},
+		{"plain on TLS", "http://" + open, nil, nil, []string{"HTTPS", "Use https:// in the address"}},
+		{"TLS on plain", "https://" + plain, nil, nil, []string{"expects HTTP on this port, not HTTPS"}},
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {

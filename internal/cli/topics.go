@@ -22,9 +22,9 @@ func (t Topic) Write(w io.Writer) { t.write(w) }
 func Topics() []Topic {
 	return []Topic{
 		{"environment", "Environment variables and their precedence", writeEnvironmentHelp},
-		{"exit-codes", "Meaning of exit codes", writeExitCodesHelp},
-		{"formatting", "Formats of output: -o json, templates and others", func(w io.Writer) { io.WriteString(w, formattingTopic) }},
-		{"coming-from-consul", "Differences and additions for users of Consul", func(w io.Writer) { io.WriteString(w, comingFromConsulTopic) }},
+		{"exit-codes", "Exit codes and their meanings", writeExitCodesHelp},
+		{"formatting", "Output formats: JSON, YAML, templates and jq", func(w io.Writer) { io.WriteString(w, formattingTopic) }},
+		{"coming-from-consul", "Differences and new features for Consul users", func(w io.Writer) { io.WriteString(w, comingFromConsulTopic) }},
 	}
 }
 
@@ -38,9 +38,9 @@ func lookupTopic(name string) (Topic, bool) {
 }
 
 func writeEnvironmentHelp(w io.Writer) {
-	fmt.Fprintln(w, wrapText(`Variables that configure how commands reach an agent. Order of precedence: option, CTL_* variable, CONSUL_* variable, context in use, default. "ctl config explain" shows the source of each setting.
+	fmt.Fprintln(w, wrapText(`These environment variables configure how commands connect to an agent. The order of precedence is: flag, CTL_* variable, CONSUL_* variable, current context, default. Run "ctl config explain" to see where each setting comes from.
 
-An empty variable counts as not set. If several tokens have the same precedence, a file is used first, then a command. A context given with --context has the precedence of an option. If an option or a variable sets another address, the whole context in use is ignored.`, helpWidth))
+An empty variable is treated as unset. If multiple token sources have the same precedence, a token file is preferred, then a token command. A context selected with --context has the same precedence as a flag. If a flag or variable sets a different address, the current context is ignored entirely.`, helpWidth))
 	fmt.Fprintln(w)
 	for _, s := range agentconn.Settings() {
 		if s.Hidden || s.Env == "" {
@@ -58,7 +58,7 @@ An empty variable counts as not set. If several tokens have the same precedence,
 }
 
 func writeExitCodesHelp(w io.Writer) {
-	fmt.Fprint(w, wrapText(`Exit codes are those of Consul's commands. Codes marked "detailed" are used with --exit-codes detailed or CTL_EXIT_CODES=detailed, and always by commands that Consul does not have. Otherwise these failures exit 1.`, helpWidth)+"\n\n")
+	fmt.Fprint(w, wrapText(`Exit codes are Consul-compatible. Codes marked "detailed" are used when you pass --exit-codes detailed or set CTL_EXIT_CODES=detailed, and always by commands that do not exist in Consul. Otherwise, these failures exit with code 1.`, helpWidth)+"\n\n")
 	for _, c := range ExitCodes() {
 		text := wrapText(strings.ReplaceAll(c.Meaning, "`", ""), helpWidth-7)
 		fmt.Fprintf(w, "  %3d  %s\n", c.Code, strings.ReplaceAll(text, "\n", "\n       "))
@@ -70,36 +70,36 @@ func writeTermAndMeaning(w io.Writer, term, meaning string) {
 	fmt.Fprintf(w, "  %s\n      %s\n", term, strings.ReplaceAll(wrapText(meaning, helpWidth-6), "\n", "\n      "))
 }
 
-const formattingTopic = `Commands that show something have -o FORMAT; -format and --format are the same.
+const formattingTopic = `Use -o FORMAT (or -format or --format) to choose a command's output format.
 
-  pretty   the default: the text of Consul's command, the same on a terminal
-           and in a pipe
-  table    a table, even if pretty is not one
-  wide     the table with all columns
-  json     the answer of the HTTP API, with its field names
-  yaml     the same as YAML
-  jsonl    one JSON object per row, each on its own line
-  name     only the name of each row, each on its own line
+  pretty   Consul-compatible text, identical on a terminal and in a pipe
+           (default)
+  table    a table, even for commands that do not print one by default
+  wide     a table with all columns
+  json     the HTTP API response, with the API's field names
+  yaml     the same data as YAML
+  jsonl    one JSON object per line
+  name     one name per line
   go-template=TEMPLATE, go-template-file=FILE
-           a Go template over the JSON; additional functions are json,
-           join SEPARATOR LIST, upper, lower and base64decode
+           a Go template applied to the JSON output, with the extra functions
+           json, join SEPARATOR LIST, upper, lower and base64decode
 
---jq EXPRESSION filters the JSON with a jq expression. jq need not be
-installed, and -o json need not be given. Every result is printed on its own
-line, strings without quotes; with -o json results are indented. With -o jsonl
-the expression is applied to each row separately, which saves memory, and with
---watch to every new result. Expressions cannot read files or environment
-variables.
+--jq EXPRESSION filters the JSON output with a jq expression. You do not need
+to install jq or pass -o json. Each result is printed on its own line, and
+strings are printed without quotes. Add -o json to indent the results. With
+-o jsonl, the expression is applied to each row separately, which uses less
+memory. With --watch, it is applied to each new result. Expressions cannot
+read files or environment variables.
 
-With json, yaml and jsonl, errors are a JSON object on standard error, with
-Class, Message, Status, Address, AddressFrom, Context and Hint.
+With json, yaml and jsonl, errors are written to stderr as a JSON object with
+the fields Class, Message, Status, Address, AddressFrom, Context and Hint.
 
-Commands that may take long show their progress on standard error, if that is
-a terminal. --progress json writes it as one line of JSON per second, the last
-one with the field Ended; --progress none writes nothing.
+Long-running commands show their progress on stderr if it is a terminal. Use
+--progress json to get one line of JSON per second instead; the last line
+includes the field Ended. Use --progress none to turn progress output off.
 
-With --watch, commands keep running and show changes: on a terminal they redraw
-the screen; otherwise they write one line of JSON per change.
+With --watch, commands keep running and show changes. On a terminal, they
+redraw the screen. Otherwise, they write one line of JSON per change.
 
 Examples:
   ctl members -o wide
@@ -109,36 +109,36 @@ Examples:
   ctl catalog services --jq keys
   ctl members -o go-template='{{range .}}{{.Name}} {{.Addr}}{{"\n"}}{{end}}'
 
-Colour is used on terminals only. --color always|never|auto overrides this,
-then NO_COLOR, CLICOLOR_FORCE and CLICOLOR. No information is shown by colour
-alone.
+By default, color is only used on terminals. To override this, use (in order
+of precedence) --color always|never|auto, NO_COLOR, CLICOLOR_FORCE or
+CLICOLOR. Color is never the only way that information is conveyed.
 `
 
-const comingFromConsulTopic = `Replace "consul" by "ctl": commands, options with one dash or two, CONSUL_*
-variables, texts and exit codes are the same. Beyond that:
+const comingFromConsulTopic = `Replace "consul" with "ctl". Commands, flags (with one or two dashes), CONSUL_*
+variables, output and exit codes are the same. In addition, ctl offers:
 
-  -o and -format     every listing as table, wide, json, yaml, jsonl, name or
-                     template ("ctl help formatting")
-  contexts           named clusters instead of variables ("ctl context")
-  --dry-run, --yes   on every command that changes something
-  --watch            on reads: show changes as they come
-  files              the state of a cluster as files ("ctl apply", "ctl diff")
-  moving             copy the state of a Consul cluster, and move its agents
-                     one by one ("ctl migrate")
-  exit codes         --exit-codes detailed distinguishes kinds of failure
+  -o and -format     print any list as table, wide, json, yaml, jsonl, name or
+                     a template ("ctl help formatting")
+  contexts           switch between named clusters ("ctl context")
+  --dry-run, --yes   preview or confirm any command that makes changes
+  --watch            stream changes from read commands
+  declarative files  manage cluster state in files ("ctl apply", "ctl diff")
+  migration          copy a Consul cluster's state and migrate its agents one
+                     at a time ("ctl migrate")
+  exit codes         tell failure types apart with --exit-codes detailed
                      ("ctl help exit-codes")
-  options anywhere   also before the command and after its arguments, except
-                     where data follows ("kv put")
+  flags anywhere     put flags before the command or after its arguments,
+                     except where the arguments are data ("kv put")
 
-What differs on purpose:
+Intentional differences:
 
-  version            starts with ctl's own version; the version of Consul it is
-                     compatible with is on a separate line
-  kv put -base64     writes nothing if the base64 is invalid
-  kv import          checks all data before the first key is written
+  version            prints the ctl version first, and the compatible Consul
+                     version on a separate line
+  kv put -base64     writes nothing if the base64 data is invalid
+  kv import          validates all data before writing any keys
   kv delete -recurse requires a prefix; use "" to delete all keys
   unknown command    exits 127, as Consul does, and suggests similar commands
 
-The page docs/how-to/consul-compatibility.md has more: agents, configuration and
-features that are not implemented yet.
+For agents, configuration and features that are not implemented yet, see
+docs/how-to/consul-compatibility.md.
 `

@@ -46,9 +46,9 @@ type Watch struct {
 // Watch adds the flags to cmd. Read evaluates them.
 func (f *Factory) Watch(cmd *cobra.Command, out *Output, conn *Conn) *Watch {
 	w := &Watch{f: f, out: out, conn: conn}
-	cmd.Flags().BoolVar(&w.enabled, watchFlag, false, "keep running and show every change, until Ctrl-C")
-	cmd.Flags().BoolVar(&w.once, onceFlag, false, "with --watch, end after the first change")
-	cmd.Flags().DurationVar(&w.timeout, timeoutFlag, 0, "give up after this `TIME`; 0 is never")
+	cmd.Flags().BoolVar(&w.enabled, watchFlag, false, "keep running and show changes until interrupted")
+	cmd.Flags().BoolVar(&w.once, onceFlag, false, "with --watch, exit after the first change")
+	cmd.Flags().DurationVar(&w.timeout, timeoutFlag, 0, "maximum `DURATION` to wait; 0 means no timeout")
 	return w
 }
 
@@ -183,7 +183,7 @@ func (s *watcher[T]) run(ctx context.Context, first Document[T], meta *api.Query
 	for current, err := range client.Watch(ctx, index, pacer, fetch) {
 		if pacer.Record(err); err != nil {
 			index = 0
-			fmt.Fprintf(s.f.Streams.Err, "%v; trying again in %v\n", err, pacer.Next())
+			fmt.Fprintf(s.f.Streams.Err, "%v; retrying in %v\n", err, pacer.Next())
 			continue
 		}
 		changed, err := s.showIfChanged(current, index)
@@ -301,6 +301,6 @@ func (s *watcher[T]) repaint(d Document[T]) error {
 		return d.show(s.out, s.view)
 	}
 	s.f.Streams.Out.ClearScreen()
-	fmt.Fprintf(s.f.Streams.Out, "%s, watching; Ctrl-C ends\n\n", time.Now().Format(time.TimeOnly))
+	fmt.Fprintf(s.f.Streams.Out, "%s, watching for changes; press Ctrl-C to exit\n\n", time.Now().Format(time.TimeOnly))
 	return d.show(s.out, s.view)
 }

@@ -127,7 +127,7 @@ func TestWatchShowsChanges(t *testing.T) {
 	if d := cmp.Diff(out.String(), want); d != "" {
 		t.Errorf("events (- got, + want):\n%s", d)
 	}
-	if want := "Unexpected response code: 500 (trouble); trying again in 250ms\n"; errOut.String() != want {
+	if want := "Unexpected response code: 500 (trouble); retrying in 250ms\n"; errOut.String() != want {
 		t.Errorf("standard error %q, want %q", errOut, want)
 	}
 	agent.mu.Lock()
@@ -161,11 +161,11 @@ func TestWatchExits(t *testing.T) {
 		{name: "the first read fails", args: "keys -watch", steps: []step{{status: 500}}, code: 1, err: "Unexpected response code: 500 (trouble)"},
 		{name: "no rows at first", args: "keys -watch -once", steps: []step{{index: 1}, {index: 2, keys: "a=1"}}, out: `{"Event":"added","Index":2,"Key":"a","Row":"1"}` + "\n"},
 		{name: "a terminal is painted anew", args: "keys -watch -once -color never", terminal: true, steps: []step{{index: 1, keys: "a=1"}, {index: 2, keys: "a=2"}},
-			out: "\x1b[H\x1b[2J\x1b[3JTIME, watching; Ctrl-C ends\n\nKey  Value\na    1\n\x1b[H\x1b[2J\x1b[3JTIME, watching; Ctrl-C ends\n\nKey  Value\na    2\n"},
+			out: "\x1b[H\x1b[2J\x1b[3JTIME, watching for changes; press Ctrl-C to exit\n\nKey  Value\na    1\n\x1b[H\x1b[2J\x1b[3JTIME, watching for changes; press Ctrl-C to exit\n\nKey  Value\na    2\n"},
 		{name: "--jq is applied to every version", args: "keys -watch -once --jq .", steps: []step{{index: 1, keys: "a=1"}, {index: 2, keys: "a=1"}, {index: 3, keys: "a=1 b=2"}},
 			out: `["1"]` + "\n" + `["1","2"]` + "\n"},
 		{name: "--jq on a terminal", args: "keys -watch -once --jq .[]", terminal: true, steps: []step{{index: 1, keys: "a=1"}, {index: 2, keys: "a=2"}},
-			out: "\x1b[H\x1b[2J\x1b[3JTIME, watching; Ctrl-C ends\n\n1\n\x1b[H\x1b[2J\x1b[3JTIME, watching; Ctrl-C ends\n\n2\n"},
+			out: "\x1b[H\x1b[2J\x1b[3JTIME, watching for changes; press Ctrl-C to exit\n\n1\n\x1b[H\x1b[2J\x1b[3JTIME, watching for changes; press Ctrl-C to exit\n\n2\n"},
 		{name: "--jq with jsonl is applied to every event", args: "keys -watch -once -o jsonl --jq .Event+.Key", steps: []step{{index: 1, keys: "a=1"}, {index: 2, keys: "b=1"}},
 			out: "currenta\naddedb\nremoveda\n"},
 		{name: "--jq that fails ends a watch", args: "keys -watch --jq .[].x", steps: []step{{index: 1, keys: "a=1"}}, code: 1, err: `--jq: expected an object but got: string ("1")`},
@@ -273,7 +273,7 @@ func TestWatchDocument(t *testing.T) {
 {"Event":"changed","Index":3,"Key":"","Row":2}
 {"Event":"added","Index":3,"Key":"b","Row":"b"}
 `},
-		{"its text is painted anew", "count -watch -once", true, "\x1b[H\x1b[2J\x1b[3JTIME, watching; Ctrl-C ends\n\n1 keys\n\x1b[H\x1b[2J\x1b[3JTIME, watching; Ctrl-C ends\n\n2 keys\n"},
+		{"its text is painted anew", "count -watch -once", true, "\x1b[H\x1b[2J\x1b[3JTIME, watching for changes; press Ctrl-C to exit\n\n1 keys\n\x1b[H\x1b[2J\x1b[3JTIME, watching for changes; press Ctrl-C to exit\n\n2 keys\n"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()

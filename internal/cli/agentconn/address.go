@@ -38,9 +38,9 @@ func cutScheme(address string) (scheme, rest string, err error) {
 	}
 	switch {
 	case rest == "":
-		return "", "", errors.New("no host after the scheme")
+		return "", "", errors.New("missing host after the scheme")
 	case scheme != "http" && scheme != "https" && scheme != "unix":
-		return "", "", fmt.Errorf("unknown scheme %q, use http://, https:// or unix://", scheme)
+		return "", "", fmt.Errorf("unknown scheme %q; use http://, https:// or unix://", scheme)
 	}
 	return scheme, rest, nil
 }
@@ -56,11 +56,11 @@ func CheckAddress(address string) error {
 		return nil
 	}
 	if strings.ContainsAny(rest, ", ") {
-		return fmt.Errorf("address %q contains several addresses: give --http-addr once for each", address)
+		return fmt.Errorf("%q contains multiple addresses; repeat --http-addr for each one", address)
 	}
 	// The message of url.Parse repeats the address.
 	if _, err := url.Parse(scheme + "://" + rest); err != nil {
-		return fmt.Errorf("address %q is not HOST:PORT, http://HOST:PORT, https://HOST:PORT or unix:///PATH: %w", address, errors.Unwrap(err))
+		return fmt.Errorf("invalid address %q (expected HOST:PORT, http://HOST:PORT, https://HOST:PORT or unix:///PATH): %w", address, errors.Unwrap(err))
 	}
 	return nil
 }

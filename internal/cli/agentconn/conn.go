@@ -152,7 +152,8 @@ func (c *Conn) ReadOnlyError() error {
 	if context := c.settings.activeContext(); context == nil || !context.ReadOnly {
 		return nil
 	}
-	return failure.Newf(failure.PermissionDenied, "Context %s is read-only: this command makes changes, so no request was sent. Choose another context with --context, or make this one writable with `ctl context add -replace`", c.settings.context.name)
+	return failure.Newf(failure.PermissionDenied, "Context %s is read-only and this command makes changes, so no request was "+
+		"sent. Choose another context with --context, or make this one writable with `ctl context add -replace`", c.settings.context.name)
 }
 
 // Address returns the address of the agent used last. Client must have been called.
@@ -313,7 +314,7 @@ func (e *Environment) runTokenCommand(command string) (string, error) {
 	}
 	token := strings.TrimSpace(string(out))
 	if token == "" {
-		return "", fmt.Errorf("%q printed nothing", command)
+		return "", fmt.Errorf("%q produced no output", command)
 	}
 	if strings.ContainsAny(token, "\r\n") {
 		return "", fmt.Errorf("%q printed more than one line", command)

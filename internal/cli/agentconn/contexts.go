@@ -80,7 +80,7 @@ func (s *resolvedSettings) ignoreContextIfOverridden(c selectedContext, lookupEn
 		return c
 	}
 	if by := addressOverrideSource(s.flags, lookupEnv, c.origin); by != "" {
-		c.ignoreReason = by + " sets another address"
+		c.ignoreReason = by + " sets a different address"
 	}
 	return c
 }

@@ -53,7 +53,7 @@ func (c *Conn) ServerEndpoint(address string) (Endpoint, error) {
 	if token != "" {
 		transport, ok := a.list[0].transport.(*http.Transport)
 		if !ok || a.list[0].base.Scheme != "https" {
-			return Endpoint{}, fmt.Errorf("the token is not sent to %s, which does not use HTTPS", address)
+			return Endpoint{}, fmt.Errorf("cannot send the token to %s because it does not use HTTPS", address)
 		}
 		transport.TLSClientConfig.VerifyConnection = requireServerRoleCert
 	}
@@ -70,13 +70,13 @@ func newNoRedirectEndpoint(a *agentPool, t http.RoundTripper) Endpoint {
 // requireServerRoleCert fails unless the peer has a verified certificate with a name server.DATACENTER.DOMAIN.
 func requireServerRoleCert(s tls.ConnectionState) error {
 	if len(s.VerifiedChains) == 0 {
-		return errors.New("the token is not sent to an agent whose certificate is not verified")
+		return errors.New("cannot send the token to an agent with an unverified certificate")
 	}
 	leaf := s.VerifiedChains[0][0]
 	// With auto_encrypt, a client agent chooses the DNS names in its certificate, but not this URI.
 	client := slices.ContainsFunc(leaf.URIs, func(u *url.URL) bool { return strings.HasPrefix(u.Path, "/agent/client/") })
 	if client || !slices.ContainsFunc(leaf.DNSNames, func(name string) bool { return strings.HasPrefix(name, "server.") }) {
-		return errors.New("the token is not sent to an agent without the certificate of a server")
+		return errors.New("cannot send the token to an agent that does not present a server certificate")
 	}
 	return nil
 }
@@ -103,14 +103,14 @@ func (t *credentialTransport) RoundTrip(req *http.Request) (*http.Response, erro
 		return resp, err
 	}
 	text := client.ReadErrorText(resp)
-	const advice = "; the token itself is sent only to addresses that you give"
+	const advice = "; your token is only sent to addresses that you specify explicitly"
 	switch {
 	case IsNotFound(issueErr):
-		text = "the servers issue no credentials for other agents (an older version, or Consul)" + advice
+		text = "the servers cannot issue credentials for other agents (they run Consul or an older version of ctl)" + advice
 	case issueErr != nil:
 		return nil, fmt.Errorf("get a credential for node %s: %w", t.node.Name, issueErr)
 	case next.token != "" && strings.Contains(text, failure.TextACLNotFound):
-		text = "the agent accepts no credentials (an older version, or Consul)" + advice
+		text = "the agent does not accept server-issued credentials (it runs Consul or an older version of ctl)" + advice
 	}
 	resp.Body, resp.ContentLength = io.NopCloser(strings.NewReader(text)), int64(len(text))
 	return resp, nil

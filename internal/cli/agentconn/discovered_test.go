@@ -82,8 +82,8 @@ func TestDiscoveredAddressesNeverGetTheToken(t *testing.T) {
 		seen, err     string
 	}{
 		{"a credential", issueCredential, respondWith(http.StatusOK, "{}"), credential, ""},
-		{"an older agent", issueCredential, denied, credential, "the agent accepts no credentials"},
-		{"older servers", http.NotFound, denied, self + " ", "the servers issue no credentials"},
+		{"an older agent", issueCredential, denied, credential, "the agent does not accept server-issued credentials"},
+		{"older servers", http.NotFound, denied, self + " ", "the servers cannot issue credentials"},
 		{"older servers without ACLs", http.NotFound, respondWith(http.StatusOK, "{}"), self + " ", ""},
 		{"no server", respondWith(http.StatusInternalServerError, "No servers"), denied, self + " ", "No servers"},
 		{"a redirect gets no other credential", issueCredential,

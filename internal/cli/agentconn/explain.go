@@ -69,7 +69,7 @@ func (s *resolvedSettings) explainSetting(set Setting) ExplainedSetting {
 		e.Value = strings.Join(s.agentAddresses(), ", ")
 	}
 	if strings.HasPrefix(set.Name, "token") && e.Source != "" && set.Name != s.effectiveTokenSettingName() {
-		e.Note = "not used: --" + s.effectiveTokenSettingName() + " from " + s.describeSource(s.effectiveTokenSettingName()) + " has precedence"
+		e.Note = "not used: --" + s.effectiveTokenSettingName() + " from " + s.describeSource(s.effectiveTokenSettingName()) + " takes precedence"
 	}
 	return e
 }

@@ -55,32 +55,37 @@ func (c *Conn) errorKind(err error) failure.Kind {
 func (c *Conn) errorHint(kind failure.Kind, err error) string {
 	text := err.Error()
 	if strings.Contains(text, textPlainOnTLS) {
-		return "The agent uses HTTPS on this port: use https:// in the address, or set CTL_HTTP_SSL=true, which also applies to unix://."
+		return "The agent expects HTTPS on this port. Use https:// in the address, or set CTL_HTTP_SSL=true (this also works " +
+			"for unix:// addresses)."
 	}
 	if strings.Contains(text, failure.TextACLDisabled) {
-		return "This cluster has no access control. In a running cluster of ctl, `ctl acl init` introduces it."
+		return "ACLs are not enabled in this cluster. To enable them on a running ctl cluster, run `ctl acl init`."
 	}
 	switch kind {
 	case failure.OutcomeUnknown:
-		return "The change may have been applied, or may still be applied. Read the data before you try again; for keys, a write with -cas and -modify-index is safe to repeat."
+		return "The change may already have been applied, or may be applied later. Check the current state before you retry. " +
+			"KV writes that use -cas and -modify-index are safe to retry."
 	case failure.NoLeader:
-		hint := "The cluster has no leader at the moment; nothing was changed. List the servers with `ctl members` and `ctl operator raft list-peers -stale`, then try again."
+		hint := "The cluster currently has no leader. Nothing was changed. Check the servers with `ctl members` and `ctl " +
+			"operator raft list-peers -stale`, then try again."
 		if c.settings.flags.Lookup("stale") != nil && !c.options.AllowStale && c.tracker != nil && !c.tracker.wrote.Load() {
-			hint += " To read the last state of any server, which may be outdated, add -stale."
+			hint += " To read possibly outdated data from any server, add -stale."
 		}
 		return hint
 	case failure.NoServer:
-		return "The agent reaches no server of the datacenter; nothing was changed. `ctl doctor` shows the reason, and `ctl members` the servers that it knows (with -wan for other datacenters). If it has not joined a cluster yet, run `ctl join ADDRESS`."
+		return "The agent cannot reach any server in the datacenter. Nothing was changed. Run `ctl doctor` to find the cause, " +
+			"or `ctl members` to list the known servers (add -wan for other datacenters). If the agent has not joined " +
+			"a cluster yet, run `ctl join ADDRESS`."
 	case failure.NoPath:
-		return "No datacenter with this name is joined. `ctl catalog datacenters` lists those that are."
+		return "This datacenter is not part of the WAN federation. Run `ctl catalog datacenters` to list the known datacenters."
 	case failure.PermissionDenied:
 		if !strings.Contains(text, failure.TextPermissionDenied) && !strings.Contains(text, failure.TextACLNotFound) {
 			return "" // not about the ACL token: a peering token that was already used, or a blocked endpoint
 		}
 		if c.tokenSource == "" {
-			return "No token was sent. Give one with --token-file, --token-command, CTL_HTTP_TOKEN_FILE or a context."
+			return "No token was sent. Provide one with --token-file, --token-command, CTL_HTTP_TOKEN_FILE or a context."
 		}
-		return "The token was taken from " + c.tokenSource + "."
+		return "The token came from " + c.tokenSource + "."
 	case failure.Unavailable:
 		if client.StatusCode(err) != 0 {
 			return "Nothing was changed. Try again, or use another agent with --http-addr."
@@ -91,11 +96,13 @@ func (c *Conn) errorHint(kind failure.Kind, err error) string {
 	switch {
 	case strings.Contains(text, "server gave HTTP response to HTTPS client"),
 		strings.Contains(text, "does not look like a TLS handshake"):
-		return "The agent uses HTTP on this port, not HTTPS: use http:// in the address, or unset CTL_HTTP_SSL and CONSUL_HTTP_SSL."
+		return "The agent expects HTTP on this port, not HTTPS. Use http:// in the address, or unset CTL_HTTP_SSL and CONSUL_HTTP_SSL."
 	case strings.Contains(text, "x509:") || strings.Contains(text, "tls:"):
 		return c.tlsErrorHint(err)
 	default:
-		return "Check that an agent is running there (`ctl agent -dev` starts one for development), or give another address with --http-addr, CTL_HTTP_ADDR or a context (`ctl config explain` shows the source of each setting)."
+		return "Check that an agent is running at this address, or start a development agent with `ctl agent -dev`. To use a " +
+			"different address, set --http-addr, CTL_HTTP_ADDR or a context. Run `ctl config explain` to see where " +
+			"each setting comes from."
 	}
 }
 
@@ -117,17 +124,21 @@ func (c *Conn) tlsErrorHint(err error) string {
 	case errors.As(err, &unknownCA):
 		trusted := describeFile("ca-file", describeFile("ca-path", ""))
 		if trusted == "" {
-			return "The agent's certificate was not issued by an authority that this machine trusts. Give the cluster's authority with --ca-file or CTL_CACERT."
+			return "The agent's certificate is not signed by a CA that this host trusts. Specify the cluster's CA certificate " +
+				"with --ca-file or CTL_CACERT."
 		}
-		return "The agent's certificate was not issued by an authority in " + trusted + "."
+		return "The agent's certificate is not signed by any CA in " + trusted + "."
 	case errors.As(err, &host):
-		return "The agent's certificate is not valid for the name in the address. Give a name from the certificate with --tls-server-name or CTL_TLS_SERVER_NAME; `ctl tls inspect` lists them."
+		return "The agent's certificate is not valid for this hostname. Set --tls-server-name or CTL_TLS_SERVER_NAME to one " +
+			"of the names in the certificate. Run `ctl tls inspect` to list them."
 	case strings.Contains(text, "tls: certificate required"):
-		return "The agent requires a client certificate. Give one with --client-cert and --client-key, or CTL_CLIENT_CERT and CTL_CLIENT_KEY; `ctl tls cert create -cli` creates one."
+		return "The agent requires a client certificate. Specify one with --client-cert and --client-key, or with " +
+			"CTL_CLIENT_CERT and CTL_CLIENT_KEY. To create one, run `ctl tls cert create -cli`."
 	case strings.Contains(text, "remote error: tls:"):
-		return "The agent rejected " + describeFile("client-cert", "this command's certificate") + ": it may be expired, or issued by an authority that the agent does not trust. The agent's log has the reason; `ctl tls inspect` shows the certificate."
+		return "The agent rejected " + describeFile("client-cert", "the client certificate") + ". It may have expired, or be signed by a CA that the agent " +
+			"does not trust. Check the agent log for the reason, and examine the certificate with `ctl tls inspect`."
 	case strings.Contains(text, "expired or is not yet valid"):
-		return "The agent's certificate has expired or is not valid yet: replace it, or check the clocks of both machines."
+		return "The agent's certificate has expired or is not yet valid. Replace it, or check the clocks on both hosts."
 	}
-	return "The TLS handshake failed: check --ca-file, --client-cert, --client-key and --tls-server-name."
+	return "The TLS handshake failed. Check --ca-file, --client-cert, --client-key and --tls-server-name."
 }

@@ -66,7 +66,7 @@ func fetchAgentInfo(ctx context.Context, e Endpoint) (*Agent, error) {
 		}
 	}
 	if err := json.Unmarshal(resp.Body, &self); err != nil {
-		return nil, fmt.Errorf("read the settings of the agent at %s: %w", e.Address, err)
+		return nil, fmt.Errorf("read agent settings from %s: %w", e.Address, err)
 	}
 	return &Agent{
 		Endpoint: e, Node: self.Config.NodeName, Datacenter: self.Config.Datacenter,
@@ -76,7 +76,7 @@ func fetchAgentInfo(ctx context.Context, e Endpoint) (*Agent, error) {
 }
 
 // AgentForNode returns the agent of a catalog node. If the queried agent is a different one, it forwards requests if
-// the node has remote_acts enabled. Otherwise the agent is expected at the node's address on the queried agent's port,
+// the node has remote_operations enabled. Otherwise the agent is expected at the node's address on the queried agent's port,
 // and gets credentials instead of the token. If the operator gave an address, only that one is used. The node name is
 // checked, because several agents may run at one address. The error has no kind, because the queried agent is not at
 // fault.
@@ -93,7 +93,7 @@ func (c *Conn) AgentForNode(ctx context.Context, queried *Agent, node *api.Node,
 	}
 	reason, err := queried.whyCannotForward(ctx, node)
 	if err != nil {
-		return nil, fmt.Errorf("the members cannot be read: %v", err) //nolint:errorlint // see above
+		return nil, fmt.Errorf("the cluster members could not be listed: %v", err) //nolint:errorlint // see above
 	}
 	if reason == "" {
 		return &Agent{Endpoint: queried.Endpoint, Node: node.Node, Datacenter: queried.Datacenter, forwarded: true}, nil
@@ -114,7 +114,7 @@ func (c *Conn) AgentForNode(ctx context.Context, queried *Agent, node *api.Node,
 func fetchAndVerifyNodeAgent(ctx context.Context, e Endpoint, node *api.Node) (*Agent, error) {
 	found, err := fetchAgentInfo(ctx, e)
 	if err != nil {
-		return nil, fmt.Errorf("the agent of node %s cannot be reached at %s: %v", node.Node, e.Address, err) //nolint:errorlint // see AgentForNode
+		return nil, fmt.Errorf("the agent on node %s is unreachable at %s: %v", node.Node, e.Address, err) //nolint:errorlint // see AgentForNode
 	}
 	if !found.isNode(node) {
 		return nil, fmt.Errorf("the agent at %s is %s, not %s", e.Address, found.Node, node.Node)
@@ -145,9 +145,9 @@ func (a *Agent) inDatacenter(datacenter string) bool {
 func (a *Agent) whyCannotForward(ctx context.Context, node *api.Node) (string, error) {
 	switch {
 	case !a.inDatacenter(node.Datacenter):
-		return fmt.Sprintf("agent %s reaches only the nodes of datacenter %s: query an agent of %s", a.Node, a.Datacenter, node.Datacenter), nil
+		return fmt.Sprintf("agent %s can only reach nodes in datacenter %s; connect to an agent in %s", a.Node, a.Datacenter, node.Datacenter), nil
 	case !a.canForward:
-		return fmt.Sprintf("agent %s is of a version that does not pass requests on to other nodes: query a newer agent", a.Node), nil
+		return fmt.Sprintf("agent %s runs a version that cannot forward requests to other nodes; connect to a newer agent", a.Node), nil
 	}
 	m, err := a.fetchGossipMember(ctx, node)
 	if err != nil {
@@ -156,7 +156,7 @@ func (a *Agent) whyCannotForward(ctx context.Context, node *api.Node) (string, e
 	if m != nil && m.Tags["remote_acts"] == "1" {
 		return "", nil
 	}
-	return fmt.Sprintf(`node %s accepts no requests of other agents: set "remote_acts": true in the configuration of its agent and restart it`, node.Node), nil
+	return fmt.Sprintf(`remote operations are disabled on node %s; set "remote_operations": true in its agent configuration and restart the agent`, node.Node), nil
 }
 
 // fetchGossipMember returns the member of this agent's gossip pool with the name of node, or nil.
@@ -180,11 +180,11 @@ func (a *Agent) StoppedReason(ctx context.Context, node *api.Node) (string, erro
 	m, err := a.fetchGossipMember(ctx, node)
 	switch {
 	case err != nil:
-		return "", fmt.Errorf("read the members: %w", err)
+		return "", fmt.Errorf("list cluster members: %w", err)
 	case m == nil:
-		return fmt.Sprintf("node %s has no agent: it is not a member of datacenter %s", node.Node, a.Datacenter), nil
+		return fmt.Sprintf("node %s has no agent (it is not a gossip member in datacenter %s)", node.Node, a.Datacenter), nil
 	case stoppedStatuses[m.Status] != "":
-		return fmt.Sprintf("the agent of node %s does not run: its state is %s", node.Node, stoppedStatuses[m.Status]), nil
+		return fmt.Sprintf("the agent on node %s is not running (status: %s)", node.Node, stoppedStatuses[m.Status]), nil
 	}
 	return "", nil
 }

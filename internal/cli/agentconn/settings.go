@@ -46,25 +46,25 @@ const DefaultAddress = "http://127.0.0.1:8500"
 func Settings() []Setting {
 	return []Setting{
 		{Name: "http-addr", Env: "HTTP_ADDR", Default: DefaultAddress,
-			Usage: "`ADDRESS` of the agent: host:port, http://, https:// or unix:///path (default " + DefaultAddress + ")"},
+			Usage: "agent `ADDRESS`: host:port, http://, https:// or unix:///path (default " + DefaultAddress + ")"},
 		{Name: "token", Env: "HTTP_TOKEN", Secret: true, Usage: "ACL `TOKEN` to send with the request"},
-		{Name: "token-file", Env: "HTTP_TOKEN_FILE", Usage: "`FILE` that holds the ACL token"},
-		{Name: "token-command", Env: "HTTP_TOKEN_COMMAND", CtlOnly: true, Usage: "`COMMAND` whose output is the ACL token"},
-		{Name: "ca-file", Env: "CACERT", Usage: "`FILE` with the CA certificates to trust"},
-		{Name: "ca-path", Env: "CAPATH", Usage: "`DIR` with the CA certificates to trust"},
-		{Name: "client-cert", Env: "CLIENT_CERT", Usage: "`FILE` with the client certificate, with --client-key"},
-		{Name: "client-key", Env: "CLIENT_KEY", Usage: "`FILE` with the key of the client certificate"},
-		{Name: "tls-server-name", Env: "TLS_SERVER_NAME", Usage: "`NAME` to expect in the agent's certificate"},
-		{Name: "namespace", Env: "NAMESPACE", Hidden: true, Usage: "sent to the agent, which supports only the `NAME` default"},
-		{Name: "partition", Env: "PARTITION", Hidden: true, Usage: "sent to the agent, which supports only the `NAME` default"},
+		{Name: "token-file", Env: "HTTP_TOKEN_FILE", Usage: "`FILE` containing the ACL token"},
+		{Name: "token-command", Env: "HTTP_TOKEN_COMMAND", CtlOnly: true, Usage: "`COMMAND` that prints the ACL token"},
+		{Name: "ca-file", Env: "CACERT", Usage: "`FILE` containing trusted CA certificates"},
+		{Name: "ca-path", Env: "CAPATH", Usage: "`DIR` containing trusted CA certificates"},
+		{Name: "client-cert", Env: "CLIENT_CERT", Usage: "client certificate `FILE`; requires --client-key"},
+		{Name: "client-key", Env: "CLIENT_KEY", Usage: "private key `FILE` for the client certificate"},
+		{Name: "tls-server-name", Env: "TLS_SERVER_NAME", Usage: "server `NAME` to verify in the agent's certificate"},
+		{Name: "namespace", Env: "NAMESPACE", Hidden: true, Usage: "namespace `NAME`; only \"default\" is supported"},
+		{Name: "partition", Env: "PARTITION", Hidden: true, Usage: "partition `NAME`; only \"default\" is supported"},
 		{Name: "datacenter", Env: "DATACENTER", CtlOnly: true, Server: true,
-			Usage: "`NAME` of the datacenter to query (default: the agent's own)"},
+			Usage: "`NAME` of the datacenter to query (default: the agent's datacenter)"},
 		{Name: "stale", Env: "STALE", CtlOnly: true, Server: true, Bool: true,
-			Usage: "accept an answer from any server, even if it is outdated"},
+			Usage: "allow any server to respond, even with stale data"},
 		{Name: "http-auth", Env: "HTTP_AUTH", NoFlag: true, Secret: true, Usage: "USER:PASSWORD for HTTP basic authentication"},
-		{Name: "http-ssl", Env: "HTTP_SSL", NoFlag: true, Bool: true, Usage: "true uses HTTPS if the address has no scheme"},
+		{Name: "http-ssl", Env: "HTTP_SSL", NoFlag: true, Bool: true, Usage: "set to true to use HTTPS when the address has no scheme"},
 		{Name: "http-ssl-verify", Env: "HTTP_SSL_VERIFY", NoFlag: true, Bool: true, Default: "true",
-			Usage: "false accepts any certificate from the agent"},
+			Usage: "set to false to skip verification of the agent's certificate"},
 	}
 }
 
@@ -160,7 +160,7 @@ func (s *resolvedSettings) getBool(name string) (bool, error) {
 	}
 	b, err := strconv.ParseBool(text)
 	if err != nil {
-		return false, fmt.Errorf("%s: %q is neither true nor false", s.describeSource(name), text)
+		return false, fmt.Errorf("%s: invalid value %q (expected true or false)", s.describeSource(name), text)
 	}
 	return b, nil
 }

@@ -147,9 +147,9 @@ func TestAddress(t *testing.T) {
 		{"SSL variable", map[string]string{"CONSUL_HTTP_SSL": "true"}, "h:1", "https://h:1", ""},
 		{"SSL variable has precedence over http://", map[string]string{"CTL_HTTP_SSL": "1"}, "http://h:1", "https://h:1", ""},
 		{"SSL variable false", map[string]string{"CTL_HTTP_SSL": "false", "CONSUL_HTTP_SSL": "true"}, "h:1", "http://h:1", ""},
-		{"SSL variable is not a boolean", map[string]string{"CTL_HTTP_SSL": "maybe"}, "h:1", "", `CTL_HTTP_SSL: "maybe" is neither true nor false`},
+		{"SSL variable is not a boolean", map[string]string{"CTL_HTTP_SSL": "maybe"}, "h:1", "", `CTL_HTTP_SSL: invalid value "maybe" (expected true or false)`},
 		{"unknown scheme", nil, "ftp://h", "", `unknown scheme "ftp"`},
-		{"no text after the scheme", nil, "http://", "", "no host after the scheme"},
+		{"no text after the scheme", nil, "http://", "", "missing host after the scheme"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			scheme, rest, err := testConn(t, c.env, "--http-addr", c.address).settings.resolveAddressScheme(c.address)

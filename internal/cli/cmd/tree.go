@@ -137,13 +137,12 @@ func newRootCommand(f *cli.Factory, list []topLevelCommand) *cobra.Command {
 	for _, c := range list {
 		subcommands = append(subcommands, c.newCommand(f))
 	}
-	root := f.Root("ctl", "Run and use a cluster of agents", `ctl runs a cluster agent that is compatible with Consul, and operates clusters of
-such agents. The members of a cluster find each other by gossip, elect a leader,
-and store keys and a catalog of services with their health.`,
+	root := f.Root("ctl", "Run and manage a Consul-compatible cluster", `ctl provides Consul-compatible service discovery, health checks, a KV store and
+a service mesh in a single binary.`,
 		version.NewCommand(f), subcommands...)
-	root.Example = `ctl demo                       # a cluster to try ctl with
-ctl agent -dev                 # a server for development
-ctl dash                       # watch it
+	root.Example = `ctl demo                       # start a demo cluster
+ctl agent -dev                 # start a development server
+ctl dash                       # open the dashboard
 ctl kv put greeting hello
 ctl kv get greeting
 ctl services register -name web -port 8080`

@@ -65,7 +65,7 @@ func TestMissingConsulCommands(t *testing.T) {
 		streams, _, errOut := iostreams.NewForTest("")
 		f := &cli.Factory{Streams: streams, LookupEnv: func(string) (string, bool) { return "", false }, Agent: newFakeAgentCommand}
 		code := Main(t.Context(), f, append(words, "-o", "json"))
-		if !strings.Contains(errOut.String(), "it is a command of Consul that this version of ctl does not implement yet") || code != 127 && len(words) == 1 || code == 0 {
+		if !strings.Contains(errOut.String(), "this is a Consul command that ctl does not implement yet") || code != 127 && len(words) == 1 || code == 0 {
 			t.Errorf("%s: exit code %d, %.120q", path, code, errOut)
 		}
 	}

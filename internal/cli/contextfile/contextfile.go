@@ -92,7 +92,7 @@ func Load(path string) (*File, error) {
 	dec := json.NewDecoder(bytes.NewReader(data))
 	dec.DisallowUnknownFields()
 	if err := dec.Decode(f); err != nil {
-		return nil, fmt.Errorf("%s:%d: %w; correct the contexts file, or move it away", path, errorLine(data, err, dec.InputOffset()), err)
+		return nil, fmt.Errorf("%s:%d: %w; fix or remove the contexts file", path, errorLine(data, err, dec.InputOffset()), err)
 	}
 	if f.Contexts == nil {
 		f.Contexts = map[string]*Context{}
@@ -100,14 +100,14 @@ func Load(path string) (*File, error) {
 	for _, name := range f.Names() {
 		c := f.Contexts[name]
 		if c == nil {
-			return nil, fmt.Errorf("%s: context %q is null; write an object or remove it", path, name)
+			return nil, fmt.Errorf("%s: context %q is null; replace it with an object or remove it", path, name)
 		}
 		if err := errors.Join(ValidateName(name), c.Validate()); err != nil {
 			return nil, fmt.Errorf("%s: context %q: %w", path, name, err)
 		}
 	}
 	if f.Current != "" && f.Contexts[f.Current] == nil {
-		return nil, fmt.Errorf("%s: the current context %q is not among the contexts; choose one with `ctl context use`", path, f.Current)
+		return nil, fmt.Errorf("%s: the current context %q is not defined; select one with `ctl context use`", path, f.Current)
 	}
 	return f, nil
 }
@@ -131,7 +131,7 @@ func errorLine(data []byte, err error, offset int64) int {
 // file is replaced only when the new one is complete.
 func (f *File) Save(path string) error {
 	if path == "" {
-		return errors.New("no directory for the contexts file: set HOME or XDG_CONFIG_HOME")
+		return errors.New("cannot determine where to store the contexts file; set HOME or XDG_CONFIG_HOME")
 	}
 	data, err := json.MarshalIndent(f, "", "  ")
 	if err != nil {
@@ -155,7 +155,7 @@ func (f *File) Get(name string) (*Context, error) {
 		return c, nil
 	}
 	if len(f.Contexts) == 0 {
-		return nil, fmt.Errorf("context %q does not exist, and there are no others; create one with `ctl context add`", name)
+		return nil, fmt.Errorf("context %q does not exist and no contexts are defined; create one with `ctl context add`", name)
 	}
 	return nil, fmt.Errorf("context %q does not exist; known contexts: %s", name, strings.Join(f.Names(), ", "))
 }
@@ -223,7 +223,7 @@ func ValidateName(name string) error {
 func (c *Context) Validate() error {
 	var problems []error
 	if len(c.Addresses) == 0 || slices.Contains(c.Addresses, "") {
-		problems = append(problems, errors.New("addresses: at least one address is needed, and none may be empty"))
+		problems = append(problems, errors.New("addresses: at least one address is required, and addresses must not be empty"))
 	}
 	given := 0
 	for _, s := range []string{c.Token, c.TokenFile, c.TokenCommand} {
@@ -232,7 +232,7 @@ func (c *Context) Validate() error {
 		}
 	}
 	if given > 1 {
-		problems = append(problems, errors.New("only one of token_file, token_command and token may be set"))
+		problems = append(problems, errors.New("token_file, token_command and token are mutually exclusive"))
 	}
 	if (c.ClientCert == "") != (c.ClientKey == "") {
 		problems = append(problems, errors.New("client_cert and client_key must be set together"))

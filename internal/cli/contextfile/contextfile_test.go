@@ -69,13 +69,13 @@ func TestLoadRejectsInvalidFiles(t *testing.T) {
 
 		{"broken JSON", "{\n \"contexts\": [", ":2: "},
 		{"wrong type", "{\"contexts\": {\"a\": {\n\"addresses\": 5}}}", ":2: "},
-		{"no address", `{"contexts": {"a": {}}}`, `context "a": addresses: at least one address is needed`},
-		{"two tokens", `{"contexts": {"a": {"addresses": ["x"], "token": "t", "token_file": "/f"}}}`, "only one of token_file"},
+		{"no address", `{"contexts": {"a": {}}}`, `context "a": addresses: at least one address is required`},
+		{"two tokens", `{"contexts": {"a": {"addresses": ["x"], "token": "t", "token_file": "/f"}}}`, "token_file, token_command and token are mutually exclusive"},
 		{"key without certificate", `{"contexts": {"a": {"addresses": ["x"], "client_key": "/f"}}}`, "client_cert and client_key must be set together"},
 		{"unknown colour", `{"contexts": {"a": {"addresses": ["x"], "color": "beige"}}}`, `color "beige" is not one of: red`},
 		{"name", `{"contexts": {"a b": {"addresses": ["x"]}}}`, `"a b" is not a valid context name`},
 		{"name that --yes could not tell", `{"contexts": {"true": {"addresses": ["x"]}}}`, `"true" is not a valid context name`},
-		{"current that is not there", `{"current": "b", "contexts": {"a": {"addresses": ["x"]}}}`, `the current context "b" is not among`},
+		{"current that is not there", `{"current": "b", "contexts": {"a": {"addresses": ["x"]}}}`, `the current context "b" is not defined`},
 		{"null", `{"contexts": {"a": null}}`, `context "a" is null`},
 	} {
 		t.Run(c.name, func(t *testing.T) {
@@ -109,7 +109,7 @@ func TestUseRenameRemove(t *testing.T) {
 		{"rename to no name", func() error { return f.Rename("c", "") }, "is not a valid context name", "c", "a"},
 		{"remove the previous one", func() error { return f.Remove("a") }, "", "c", ""},
 		{"remove the current one", func() error { return f.Remove("c") }, "", "", ""},
-		{"remove an unknown context", func() error { return f.Remove("c") }, "and there are no others", "", ""},
+		{"remove an unknown context", func() error { return f.Remove("c") }, "and no contexts are defined", "", ""},
 	}
 	for _, s := range steps {
 		err := s.do()

@@ -54,7 +54,7 @@ func compileQuery(text string) (*gojq.Code, error) {
 		return nil
 	}))
 	if err == nil && environment {
-		err = errors.New("env and $ENV are not available: write the value into the expression")
+		err = errors.New("env and $ENV are not available; put the value directly in the expression")
 	}
 	return code, err
 }

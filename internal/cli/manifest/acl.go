@@ -84,7 +84,8 @@ func (o aclObjectJSON) omitReason() string {
 }
 
 // errInvalidName rejects a name that agents would reject, so that a diff reports it before apply.
-var errInvalidName = errors.New("the name may only contain letters, digits, hyphens and underscores, up to 256 (128 for an auth method)")
+var errInvalidName = errors.New("the name must contain only letters, digits, hyphens and underscores, and be at most 256 " +
+	"characters long (128 for an auth method)")
 
 func invalidIdentityError(field, name string) error {
 	return fmt.Errorf("%s must consist of lowercase letters and digits, with hyphens and underscores between them, not %q", field, name)

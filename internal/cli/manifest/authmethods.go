@@ -71,7 +71,7 @@ func (authMethodKind) Canonicalize(name string, spec json.RawMessage) (json.RawM
 		err = errInvalidName
 	}
 	if err == nil && m.Type == "" {
-		err = errors.New("Type is missing: jwt, kubernetes or aws-iam") //nolint:staticcheck // a field name
+		err = errors.New("Type is missing; expected jwt, kubernetes or aws-iam") //nolint:staticcheck // a field name
 	}
 	return encodeCanonical(m), err
 }

@@ -28,7 +28,7 @@ func resolveAlias(n *yaml.Node) *yaml.Node {
 // consumeAliasBudget counts an alias at n. It returns false if the file has too many, or a cyclic one.
 func (r *documentReader) consumeAliasBudget(n *yaml.Node) bool {
 	if r.aliasCount++; r.aliasCount == maxAliases {
-		r.addProblem(n, "the references of the file stand for more than %d values", maxAliases)
+		r.addProblem(n, "YAML aliases in the file expand to more than %d values", maxAliases)
 	}
 	return r.aliasCount < maxAliases
 }
@@ -62,7 +62,7 @@ func (r *documentReader) convertValue(n *yaml.Node, path string, t reflect.Type)
 		return r.convertScalar(n, path, reflect.TypeFor[string]())
 	case reflect.TypeFor[[]byte]():
 		if _, err := base64.StdEncoding.DecodeString(n.Value); n.Kind != yaml.ScalarNode || err != nil {
-			r.addProblem(n, "%s must be in base64", path)
+			r.addProblem(n, "%s must be base64-encoded", path)
 		}
 		return n.Value
 	}
@@ -95,14 +95,14 @@ func (r *documentReader) convertStruct(n *yaml.Node, path string, t reflect.Type
 			}
 			hint := suggest.Hint(key.Value, names)
 			if hint == "" {
-				hint = "; the fields are " + strings.Join(names, ", ")
+				hint = "; valid fields are " + strings.Join(names, ", ")
 			}
-			r.addProblem(key, "%s has no field %s%s", fieldPathOrSpec(path), key.Value, hint)
+			r.addProblem(key, "%s: unknown field %s%s", fieldPathOrSpec(path), key.Value, hint)
 		case fields[i].Computed:
 		default:
 			name := fields[i].Name
 			if _, duplicate := object[name]; duplicate {
-				r.addProblem(key, "%s is given twice", joinPath(path, name))
+				r.addProblem(key, "%s is specified twice", joinPath(path, name))
 			}
 			if v := r.convertValue(value, joinPath(path, name), t.FieldByIndex(fields[i].Index).Type); v != nil {
 				object[name] = v
@@ -152,7 +152,7 @@ func (r *documentReader) convertMap(n *yaml.Node, path string, element reflect.T
 	object := map[string]any{}
 	r.forEachMappingEntry(n, path, func(key, value *yaml.Node) {
 		if _, duplicate := object[key.Value]; duplicate {
-			r.addProblem(key, "%s is given twice", joinPath(path, key.Value))
+			r.addProblem(key, "%s is specified twice", joinPath(path, key.Value))
 		}
 		object[key.Value] = r.convertValue(value, joinPath(path, key.Value), element)
 	})
@@ -198,7 +198,7 @@ func (r *documentReader) convertScalar(n *yaml.Node, path string, t reflect.Type
 		if err == nil && utf8.Valid(text) {
 			return string(text)
 		}
-		r.addProblem(n, "%s must be text; the value of a key that is not text belongs in Base64, without !!binary", path)
+		r.addProblem(n, "%s must be text; put binary KV values in the Base64 field, without !!binary", path)
 	case t.Kind() == reflect.String:
 		return n.Value
 	case t.Kind() == reflect.Bool:
@@ -220,9 +220,9 @@ func (r *documentReader) convertScalar(n *yaml.Node, path string, t reflect.Type
 		}
 		minHint := ""
 		if reflect.Zero(t).CanUint() {
-			minHint = ", 0 or more"
+			minHint = "(0 or greater)"
 		}
-		r.addProblem(n, "%s must be a whole number%s, not %s", path, minHint, n.Value)
+		r.addProblem(n, "%s must be an integer%s, not %s", path, minHint, n.Value)
 	}
 	return nil
 }

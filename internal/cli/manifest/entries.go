@@ -91,7 +91,7 @@ func decodeObject(text json.RawMessage) (map[string]any, error) {
 		return nil, err
 	}
 	if members == nil {
-		return nil, errors.New("an object is required")
+		return nil, errors.New("expected an object")
 	}
 	return members, nil
 }
@@ -150,7 +150,7 @@ func (e configEntryKind) List(ctx context.Context, a Agent) (found []Document, o
 	for _, members := range all {
 		d, err := e.toDocument(members)
 		if err != nil {
-			omitted = append(omitted, Omitted{e.kind, fmt.Sprint(members["Name"]), "this version of ctl does not support it: " + err.Error()})
+			omitted = append(omitted, Omitted{e.kind, fmt.Sprint(members["Name"]), "not supported by this version of ctl: " + err.Error()})
 			continue
 		}
 		found = append(found, *d)

@@ -51,9 +51,9 @@ func ReadFiles(paths []string, stdin io.Reader) ([]Document, error) {
 		if path == "-" {
 			data, err := io.ReadAll(stdin)
 			if err != nil {
-				return nil, fmt.Errorf("read standard input: %w", err)
+				return nil, fmt.Errorf("read stdin: %w", err)
 			}
-			r.addDocumentsFromFile("standard input", data)
+			r.addDocumentsFromFile("stdin", data)
 			continue
 		}
 		files, err := findManifestFiles(path)
@@ -102,13 +102,14 @@ func findManifestFiles(path string) ([]string, error) {
 		case entry.Type()&fs.ModeSymlink != 0:
 			// Without its documents, the files would seem to describe fewer objects, and others would be deleted.
 			if target, err := os.Stat(found); err == nil && target.IsDir() {
-				return fmt.Errorf("%s is a symbolic link to a directory, which is not followed: give it as a path of its own, or hide it with a name that begins with a dot", found)
+				return fmt.Errorf("%s is a symbolic link to a directory and is not followed; pass it as a separate path, or "+
+					"prefix its name with a dot to ignore it", found)
 			}
 		}
 		return nil
 	})
 	if err == nil && len(files) == 0 {
-		err = fmt.Errorf("%s contains no file whose name ends in .yaml, .yml or .json; an empty file describes no objects", path)
+		err = fmt.Errorf("no .yaml, .yml or .json files found in %s; to specify no objects, add an empty file", path)
 	}
 	return files, err
 }
@@ -156,7 +157,7 @@ func parseYAMLOrJSON(name string, data []byte) ([]*yaml.Node, error) {
 	utf16 := bytes.HasPrefix(data, []byte("\xff\xfe")) || bytes.HasPrefix(data, []byte("\xfe\xff")) // UTF-16 is valid YAML
 	if valid := validUTF8PrefixLen(data); valid < len(data) && !utf16 {
 		line := bytes.Count(data[:valid], []byte("\n")) + 1
-		return nil, fmt.Errorf("line %d: not valid UTF-8 (byte %#x): save the file as UTF-8; the value of a key that is not text belongs in Base64", line, data[valid])
+		return nil, fmt.Errorf("line %d: not valid UTF-8 (byte %#x); save the file as UTF-8, and put binary KV values in the Base64 field", line, data[valid])
 	}
 	extension := strings.ToLower(filepath.Ext(name))
 	if first := bytes.TrimLeft(data, " \t\r\n"); extension != ".json" && (len(first) == 0 || first[0] != '{' && first[0] != '[') {
@@ -214,7 +215,7 @@ func parseJSONAsYAMLNodes(data []byte) (values []*yaml.Node, err error) {
 		} else if err != nil {
 			hint := ""
 			if rest := bytes.TrimLeft(data[d.InputOffset():], " \t\r\n,"); len(rest) > 0 && (rest[0] == '/' || rest[0] == '#') {
-				hint = "; JSON has no comments, but YAML has: rename the file to .yaml and begin comments with #"
+				hint = "; JSON does not support comments, so rename the file to .yaml and start comments with #"
 			}
 			return values, fmt.Errorf("line %d: not valid JSON: %w%s", lines.lineAt(d.InputOffset()), err, hint)
 		}
@@ -240,7 +241,7 @@ const maxDepth = 1000
 
 func decodeJSONNode(d *json.Decoder, lines *lineCounter, depth int) (*yaml.Node, error) {
 	if depth > maxDepth {
-		return nil, fmt.Errorf("more than %d values are nested", maxDepth)
+		return nil, fmt.Errorf("values are nested more than %d levels deep", maxDepth)
 	}
 	token, err := d.Token()
 	if err != nil {
@@ -288,7 +289,7 @@ func noEOF(err error) error {
 func (r *documentReader) parseAndAddDocument(n *yaml.Node) {
 	n = resolveAlias(n)
 	if n.Kind != yaml.MappingNode {
-		r.addProblem(n, "a document with kind, name and spec is required here")
+		r.addProblem(n, "expected a document with kind, name and spec")
 		return
 	}
 	members := map[string]*yaml.Node{}
@@ -298,7 +299,7 @@ func (r *documentReader) parseAndAddDocument(n *yaml.Node) {
 	for i := 0; i < len(n.Content); i += 2 {
 		switch key := n.Content[i]; {
 		case members[key.Value] != nil:
-			r.addProblem(key, "%s is given twice", key.Value)
+			r.addProblem(key, "%s is specified twice", key.Value)
 		case slices.Contains([]string{"kind", "name", "spec", "$schema"}, key.Value):
 			members[key.Value] = resolveAlias(n.Content[i+1])
 		default:
@@ -308,13 +309,13 @@ func (r *documentReader) parseAndAddDocument(n *yaml.Node) {
 	if len(unknown) > 0 {
 		hint := ""
 		if slices.Contains(unknown, "Kind") {
-			hint = "; ctl config write takes a configuration entry in the form of Consul"
+			hint = "; for a config entry in Consul's format, use `ctl config write`"
 		}
 		label := "field"
 		if len(unknown) > 1 {
 			label = "fields"
 		}
-		r.addProblem(first, "unknown %s %s: a document has only kind, name and spec; the fields of the object belong below spec%s", label, strings.Join(unknown, ", "), hint)
+		r.addProblem(first, "unknown %s %s: a document has only kind, name and spec, and the object's fields go under spec%s", label, strings.Join(unknown, ", "), hint)
 	}
 	if len(r.problems) > before {
 		return
@@ -327,14 +328,14 @@ func (r *documentReader) parseAndAddDocument(n *yaml.Node) {
 	k := FindKind(d.Kind)
 	if k == nil {
 		names := KindNames()
-		r.addProblem(members["kind"], "unknown kind %q%s", d.Kind, cmp.Or(suggest.Hint(d.Kind, names), "; the kinds are "+strings.Join(names, ", ")))
+		r.addProblem(members["kind"], "unknown kind %q%s", d.Kind, cmp.Or(suggest.Hint(d.Kind, names), "; valid kinds are "+strings.Join(names, ", ")))
 		return
 	}
 	if d.Name, ok = r.requiredString(n, members, "name"); !ok {
 		return
 	}
 	if d.Name == "" && d.Kind != KindPreparedQuery { // a catch-all template has no name
-		r.addProblem(members["name"], "the name of the %s is empty", d.Kind)
+		r.addProblem(members["name"], "the %s name is empty", d.Kind)
 		return
 	}
 	if at, duplicate := r.seen[documentID(d)]; duplicate {
@@ -366,10 +367,10 @@ func (r *documentReader) requiredString(n *yaml.Node, members map[string]*yaml.N
 	value := members[key]
 	switch {
 	case value == nil:
-		r.addProblem(n, "%s is missing: a document has kind, name and spec", key)
+		r.addProblem(n, "%s is missing; expected a document with kind, name and spec", key)
 		return "", false
 	case value.Kind != yaml.ScalarNode || value.ShortTag() == "!!null":
-		r.addProblem(value, "%s must be a text", key)
+		r.addProblem(value, "%s must be a string", key)
 		return "", false
 	}
 	return value.Value, true

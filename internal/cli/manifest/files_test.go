@@ -79,37 +79,37 @@ func TestErrorsHaveAPosition(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct{ name, file, text, want string }{
 		{"unknown kind", "a.yaml", "\nkind: service-default\nname: web", `a.yaml:2: unknown kind "service-default"; did you mean service-defaults?`},
-		{"no kind", "a.yaml", "name: web", "a.yaml:1: kind is missing: a document has kind, name and spec"},
+		{"no kind", "a.yaml", "name: web", "a.yaml:1: kind is missing; expected a document with kind, name and spec"},
 		{"no name", "a.yaml", "kind: key", "a.yaml:1: name is missing"},
-		{"fields beside the spec", "a.yaml", "kind: service-defaults\nname: web\nProtocol: http", "a.yaml:3: unknown field Protocol: a document has only kind, name and spec; the fields of the object belong below spec"},
-		{"unknown field", "a.yaml", "kind: service-splitter\nname: web\nspec:\n  Splits:\n  - Wieght: 100", "a.yaml:5: Splits[0] has no field Wieght; did you mean Weight?"},
-		{"field of a spec", "a.yaml", "kind: key\nname: a\nspec: {text: 1}", "a.yaml:3: spec has no field text; the fields are Value, Base64, Flags"},
+		{"fields beside the spec", "a.yaml", "kind: service-defaults\nname: web\nProtocol: http", "a.yaml:3: unknown field Protocol: a document has only kind, name and spec, and the object's fields go under spec"},
+		{"unknown field", "a.yaml", "kind: service-splitter\nname: web\nspec:\n  Splits:\n  - Wieght: 100", "a.yaml:5: Splits[0]: unknown field Wieght; did you mean Weight?"},
+		{"field of a spec", "a.yaml", "kind: key\nname: a\nspec: {text: 1}", "a.yaml:3: spec: unknown field text; valid fields are Value, Base64, Flags"},
 		{"not a number", "a.json", "{\"kind\":\"key\",\n\"name\":\"a\",\"spec\":{\n\"Flags\":\"x\"}}", "a.json:3: Flags must be a number"},
 		{"not a duration", "a.yaml", "kind: service-resolver\nname: a\nspec: {ConnectTimeout: 5}", "a.yaml:3: ConnectTimeout must be a duration such as 5s"},
 		{"not a list", "a.yaml", "kind: service-intentions\nname: a\nspec: {Sources: {Name: x}}", "a.yaml:3: Sources must be a list"},
-		{"not an object", "a.yaml", "- a", "a.yaml:1: a document with kind, name and spec is required here"},
+		{"not an object", "a.yaml", "- a", "a.yaml:1: expected a document with kind, name and spec"},
 		{"a rule of the entry", "a.yaml", "---\nkind: service-splitter\nname: web\nspec: {Splits: [{Weight: 50}]}", "a.yaml:2: service-splitter web: the sum of all split weights must be 100, not 50"},
 		{"a rule of the name", "a.yaml", "kind: proxy-defaults\nname: all", `a.yaml:1: proxy-defaults all: `},
 		{"rules of a policy", "a.yaml", "kind: policy\nname: p\nspec: {Rules: 'keys \"a\" {}'}", "a.yaml:1: policy p: "},
 		{"defined twice", "a.yaml", "kind: policy\nname: p\n---\nkind: policy\nname: P", "a.yaml:4: policy P is already defined at "},
-		{"a field given twice", "a.yaml", "kind: key\nname: a\nspec: {Value: 1, value: 2}", "a.yaml:3: Value is given twice"},
+		{"a field given twice", "a.yaml", "kind: key\nname: a\nspec: {Value: 1, value: 2}", "a.yaml:3: Value is specified twice"},
 		{"broken YAML", "a.yaml", "kind: key\nname: [", "a.yaml: not valid YAML: line 2"},
 		{"broken JSON", "a.json", "{\"kind\":\n\"key\"", "a.json: line 2: not valid JSON: unexpected EOF"},
 		{"references to references", "a.yaml", aliasBomb(), "values"},
 		{"a merged object that contains itself", "a.yaml", "kind: proxy-defaults\nname: global\nspec:\n  Config: &a\n    <<: *a", "values"},
-		{"many nested values", "a.json", strings.Repeat("[", 1e6), "a.json: line 1: not valid JSON: more than 1000 values are nested"},
-		{"a negative number", "a.yaml", "kind: key\nname: a\nspec: {Flags: -1}", "a.yaml:3: Flags must be a whole number, 0 or more, not -1"},
-		{"a fraction", "a.yaml", "kind: external-node\nname: a\nspec: {Address: a, Services: [{Service: b, Port: 1.5}]}", "a.yaml:3: Services[0].Port must be a whole number, not 1.5"},
-		{"no base64", "a.yaml", "kind: key\nname: a\nspec: {Base64: '?'}", "a.yaml:3: Base64 must be in base64"},
+		{"many nested values", "a.json", strings.Repeat("[", 1e6), "a.json: line 1: not valid JSON: values are nested more than 1000 levels deep"},
+		{"a negative number", "a.yaml", "kind: key\nname: a\nspec: {Flags: -1}", "a.yaml:3: Flags must be an integer (0 or greater), not -1"},
+		{"a fraction", "a.yaml", "kind: external-node\nname: a\nspec: {Address: a, Services: [{Service: b, Port: 1.5}]}", "a.yaml:3: Services[0].Port must be an integer, not 1.5"},
+		{"no base64", "a.yaml", "kind: key\nname: a\nspec: {Base64: '?'}", "a.yaml:3: Base64 must be base64-encoded"},
 		{"Latin-1 in JSON", "a.json", "{\n\"kind\":\"key\",\"name\":\"\xe9\"}", "a.json: line 2: not valid UTF-8 (byte 0xe9)"},
-		{"a comment in JSON", "a.json", `{"kind":"key", // a key`, "JSON has no comments, but YAML has"},
+		{"a comment in JSON", "a.json", `{"kind":"key", // a key`, "JSON does not support comments"},
 		{"an object of Kubernetes", "a.yaml", "apiVersion: v1\nkind: key\nmetadata: {name: a}", "a.yaml:1: unknown fields apiVersion, metadata: "},
-		{"an entry of Consul", "a.json", `{"Kind":"service-defaults","Name":"web"}`, "ctl config write takes a configuration entry in the form of Consul"},
-		{"an empty name", "a.yaml", "kind: external-node\nname: ''\nspec: {Address: a}", "a.yaml:2: the name of the external-node is empty"},
-		{"a name that agents refuse", "a.yaml", "kind: policy\nname: a b", "a.yaml:1: policy a b: the name may only contain"},
-		{"a slash at the end of a name", "a.yaml", "kind: policy\nname: a/", "a.yaml:1: policy a/: the name may only contain"},
-		{"a long name of a role", "a.yaml", "kind: role\nname: " + strings.Repeat("a", 257), "the name may only contain"},
-		{"a long name of an auth method", "a.yaml", "kind: auth-method\nspec: {Type: jwt}\nname: " + strings.Repeat("a", 129), "the name may only contain"},
+		{"an entry of Consul", "a.json", `{"Kind":"service-defaults","Name":"web"}`, "for a config entry in Consul's format, use `ctl config write`"},
+		{"an empty name", "a.yaml", "kind: external-node\nname: ''\nspec: {Address: a}", "a.yaml:2: the external-node name is empty"},
+		{"a name that agents refuse", "a.yaml", "kind: policy\nname: a b", "a.yaml:1: policy a b: the name must contain only"},
+		{"a slash at the end of a name", "a.yaml", "kind: policy\nname: a/", "a.yaml:1: policy a/: the name must contain only"},
+		{"a long name of a role", "a.yaml", "kind: role\nname: " + strings.Repeat("a", 257), "the name must contain only"},
+		{"a long name of an auth method", "a.yaml", "kind: auth-method\nspec: {Type: jwt}\nname: " + strings.Repeat("a", 129), "the name must contain only"},
 		{"an identity that agents refuse", "a.yaml", "kind: role\nname: a\nspec: {ServiceIdentities: [{ServiceName: Web}]}", "role a: ServiceName must consist of lowercase"},
 		{"a node that agents refuse", "a.yaml", "kind: role\nname: a\nspec: {NodeIdentities: [{NodeName: a.b, Datacenter: dc1}]}", "role a: NodeName must consist of lowercase"},
 	} {
@@ -175,7 +175,7 @@ func TestLinks(t *testing.T) {
 	if found, err := ReadFiles([]string{file, file}, nil); err != nil || len(found) != 1 {
 		t.Errorf("a file that is given twice: %d documents, error %v; want one document", len(found), err)
 	}
-	if _, err := ReadFiles([]string{dir}, nil); err == nil || !strings.Contains(err.Error(), "current is a symbolic link to a directory, which is not followed") {
+	if _, err := ReadFiles([]string{dir}, nil); err == nil || !strings.Contains(err.Error(), "current is a symbolic link to a directory and is not followed") {
 		t.Errorf("error for a link to a directory in a directory: %v", err)
 	}
 }
@@ -207,7 +207,7 @@ func TestDirectories(t *testing.T) {
 		t.Error("a missing file was accepted")
 	}
 	empty := t.TempDir()
-	if _, err := ReadFiles([]string{empty}, nil); err == nil || !strings.Contains(err.Error(), "contains no file") {
+	if _, err := ReadFiles([]string{empty}, nil); err == nil || !strings.Contains(err.Error(), "no .yaml, .yml or .json files found") {
 		t.Errorf("error for an empty directory: %v", err)
 	}
 }

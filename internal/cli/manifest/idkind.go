@@ -36,7 +36,7 @@ type clusterObject struct {
 }
 
 // reasonBuiltIn is the reason to omit objects that every cluster has.
-const reasonBuiltIn = "every cluster has it"
+const reasonBuiltIn = "it is built in"
 
 // reasonUnnamed is the reason to omit objects that only have an ID.
 const reasonUnnamed = "it has no name"

@@ -40,9 +40,9 @@ func (keyKind) Canonicalize(name string, spec json.RawMessage) (json.RawMessage,
 	}
 	switch {
 	case !isWritableKeyName(name):
-		return nil, errors.New("the name of a key must not be empty, begin with a slash or contain unprintable characters")
+		return nil, errors.New("a key name must not be empty, start with a slash or contain unprintable characters")
 	case k.Value != "" && len(k.Base64) > 0:
-		return nil, errors.New("Value and Base64 exclude each other: use Base64 only for a value that is not text") //nolint:staticcheck // field names
+		return nil, errors.New("Value and Base64 are mutually exclusive; use Base64 only for binary values") //nolint:staticcheck // field names
 	}
 	return encodeKVSpec(append([]byte(k.Value), k.Base64...), k.Flags), nil
 }
@@ -94,11 +94,11 @@ func (k keyKind) List(ctx context.Context, a Agent) (found []Document, omitted [
 		reason := ""
 		switch {
 		case key.Session != "":
-			reason = "a session holds it as a lock"
+			reason = "it is locked by a session"
 		case key.Expires != 0:
-			reason = "it expires"
+			reason = "it has a TTL"
 		case !isWritableKeyName(key.Key):
-			reason = "clients cannot write a key with this name one by one"
+			reason = "a key with this name can be written only in a transaction"
 		}
 		if reason == "" {
 			found = append(found, key.toDocument())

@@ -77,7 +77,8 @@ func (a unfilteredAgent) Do(ctx context.Context, method, path string, query url.
 	resp, err := a.Agent.Do(ctx, method, path, query, body)
 	if err == nil && cmp.Or(resp.Header.Get(api.FilteredHeader), resp.Header.Get(api.IncompleteHeader)) != "" {
 		resp.Body.Close()
-		return nil, failure.Newf(failure.PermissionDenied, "the token may not read which objects have other labels: it needs to read all keys below %s", RecordPrefix)
+		return nil, failure.Newf(failure.PermissionDenied, "cannot check whether objects have other labels: the token "+
+			"requires read access to all keys under %s", RecordPrefix)
 	}
 	return resp, err
 }
@@ -92,7 +93,7 @@ func parseLabelRecord(record Document) ([]Document, error) {
 		err = json.Unmarshal([]byte(k.Value), &names)
 	}
 	if err != nil {
-		return nil, fmt.Errorf("the key %s, which records what was applied with a label, is not valid: %w", record.Name, err)
+		return nil, fmt.Errorf("invalid label record in KV key %s: %w", record.Name, err)
 	}
 	var recorded []Document
 	for _, kind := range slices.Sorted(maps.Keys(names)) {

@@ -88,7 +88,7 @@ func (externalNodeKind) readNode(ctx context.Context, a Agent, name string) (*ca
 	for _, c := range checks {
 		r.checks[c.CheckID] = c
 		if c.CheckID == api.SerfHealthCheckID {
-			r.omitReason = "it has an agent, which registers its services"
+			r.omitReason = "it is managed by an agent"
 		}
 		if !isEmptySpec(c.Definition) {
 			c.Status = ""
@@ -98,13 +98,13 @@ func (externalNodeKind) readNode(ctx context.Context, a Agent, name string) (*ca
 	r.spec.Checks = checksByService[""]
 	for _, s := range r.services {
 		if s.Kind != "" || s.Connect.Native {
-			r.omitReason = fmt.Sprintf("its service %s is a part of the mesh, which a program registers", s.ID)
+			r.omitReason = fmt.Sprintf("its service %s is a service mesh registration managed by an application", s.ID)
 		}
 		s.Checks = checksByService[s.ID]
 		r.spec.Services = append(r.spec.Services, s.ExternalService)
 	}
 	if err := r.spec.normalizeAndValidate(); err != nil {
-		r.omitReason = "it breaks the rules of documents: " + err.Error()
+		r.omitReason = "it cannot be expressed as a valid document: " + err.Error()
 	}
 	return r, nil
 }
@@ -144,7 +144,7 @@ func (k externalNodeKind) Read(ctx context.Context, a Agent, names []string) ([]
 		case r == nil || err != nil:
 			return nil, err
 		case r.omitReason != "":
-			return nil, fmt.Errorf("node %s is no external node: %s", name, r.omitReason)
+			return nil, fmt.Errorf("node %s is not an external node: %s", name, r.omitReason)
 		}
 		d := r.toDocument()
 		return &d, nil

@@ -108,7 +108,7 @@ func (n *ExternalNode) normalizeAndValidate() error {
 	for i := range n.Services {
 		s := &n.Services[i]
 		if s.Service == "" {
-			return fmt.Errorf("Services[%d].Service is missing: the name of the service", i)
+			return fmt.Errorf("Services[%d].Service is missing; set it to the service name", i)
 		}
 		s.ID = cmp.Or(s.ID, s.Service)
 		if s.Weights == (api.Weights{Passing: 1, Warning: 1}) {
@@ -143,9 +143,9 @@ func normalizeAndValidateChecks(checks []ExternalCheck) error {
 		c.CheckID, c.Name = cmp.Or(c.CheckID, c.Name), cmp.Or(c.Name, c.CheckID)
 		switch {
 		case c.CheckID == "":
-			return errors.New("a check has neither CheckID nor Name")
+			return errors.New("every check requires a CheckID or a Name")
 		case defined && c.Status != "":
-			return fmt.Errorf("check %q has a Status and a Definition: the program that performs the check sets the status", c.CheckID)
+			return fmt.Errorf("check %q has both a Status and a Definition; remove Status, which is set by the process that runs the check", c.CheckID)
 		case !defined:
 			c.Status = cmp.Or(c.Status, api.Critical)
 			if !slices.Contains(checkStatuses, c.Status) {

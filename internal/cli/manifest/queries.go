@@ -95,9 +95,9 @@ func newPreparedQueryKind() Kind {
 			omitted := ""
 			switch {
 			case q.Session != "":
-				omitted = "it ends with a session"
+				omitted = "it is tied to a session"
 			case strings.HasPrefix(q.Token, api.HiddenSecret):
-				omitted = "it contains a token, which yours may not read"
+				omitted = "it contains a token that you do not have permission to read"
 			case q.Name == "" && q.Template.Type == "":
 				omitted = reasonUnnamed
 			case names[strings.ToLower(q.Name)]:
@@ -118,9 +118,9 @@ func newPreparedQueryKind() Kind {
 			switch {
 			case err != nil:
 			case name == "" && q.Template.Type == "":
-				err = errors.New("the name is missing; only a template, which answers for all names, may have none")
+				err = errors.New("the name is missing; only a catch-all template can have an empty name")
 			case q.Service.Service == "":
-				err = errors.New("Service.Service is missing: the name of the service")
+				err = errors.New("Service.Service is missing; set it to the service name")
 			}
 			return encodeCanonical(q), err
 		},

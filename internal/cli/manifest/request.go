@@ -63,7 +63,7 @@ func isACLDisabled(err error) bool {
 
 // conflictError returns the error for an object that has changed since it was read.
 func conflictError(d Document) error {
-	return failure.Newf(failure.Conflict, "%s was changed by another client in the meantime, and was not overwritten", d.Title())
+	return failure.Newf(failure.Conflict, "%s was modified concurrently by another client and was not overwritten", d.Title())
 }
 
 // convertCASError converts a check-and-set rejection to conflictError and returns other errors unchanged.

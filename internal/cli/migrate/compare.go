@@ -31,12 +31,12 @@ func (c *comparison) markForRecompare(id string, existsInSource bool) {
 
 // Reasons to leave an object unchanged in the new cluster.
 const (
-	reasonNameConflict  = "the new cluster has another one with this name"
+	reasonNameConflict  = "a different object with this name exists in the new cluster"
 	reasonChangedInBoth = "it was changed in both clusters"
-	reasonDeleted       = "it was changed in the new cluster, and deleted in the old one"
-	reasonSecret        = "the new cluster has another token with this secret, %s"
-	reasonPermissions   = "it refers to the %s, and the new cluster has another one with this name, with other rights"
-	reasonKindEmpty     = "the old cluster has no object of this kind any more, so the copy stays"
+	reasonDeleted       = "it was changed in the new cluster but deleted in the old one"
+	reasonSecret        = "token %s in the new cluster already has the same SecretID"
+	reasonPermissions   = "it refers to %s, which grants different permissions in the new cluster"
+	reasonKindEmpty     = "the old cluster has no objects of this kind left, so it was not deleted from the new cluster"
 )
 
 // maxSingleReads is the number of changed objects above which listing all is faster than reading them one by one.
@@ -124,7 +124,7 @@ func (m *Migration) diffObjectGroup(ctx context.Context, p *objectGroup) (*compa
 	}
 	for _, o := range irreplaceable {
 		if id := objectKey(o.Kind, o.Name); wanted[id] != nil {
-			m.reportSkippedOnce(Leave, o.Kind, o.Name, reasonNameConflict+", which cannot be replaced: "+o.Reason)
+			m.reportSkippedOnce(Leave, o.Kind, o.Name, reasonNameConflict+"and cannot be replaced: "+o.Reason)
 			delete(wanted, id)
 			skipped[id] = true
 		}

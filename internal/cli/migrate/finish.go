@@ -16,7 +16,7 @@ import (
 func MirroredNodes(ctx context.Context, to manifest.Agent) ([]string, error) {
 	found, err := listMirroredNodes(ctx, retryingAgent{to}, originOld)
 	if err != nil {
-		return nil, fmt.Errorf("read the copies of services: %w", err)
+		return nil, fmt.Errorf("read mirrored services: %w", err)
 	}
 	var names []string
 	for name := range found {
@@ -48,14 +48,14 @@ func FinishOld(ctx context.Context, from manifest.Agent) (int, error) {
 func deleteMirroredNodes(ctx context.Context, a manifest.Agent, origin string) (int, error) {
 	found, err := listMirroredNodes(ctx, a, origin)
 	if err != nil {
-		return 0, fmt.Errorf("read the copies of services: %w", err)
+		return 0, fmt.Errorf("read mirrored services: %w", err)
 	}
 	group, reqCtx := errgroup.WithContext(ctx)
 	group.SetLimit(maxConcurrency)
 	for _, d := range slices.Collect(maps.Values(found)) {
 		group.Go(func() error {
 			if err := applyExternalNodeChange(reqCtx, a, manifest.Change{Have: &d}); err != nil {
-				return fmt.Errorf("delete the copy %s: %w", d.Name, err)
+				return fmt.Errorf("delete mirrored node %s: %w", d.Name, err)
 			}
 			return nil
 		})

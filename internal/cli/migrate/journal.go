@@ -93,7 +93,7 @@ func (j *journal) takeOverAndLoad(ctx context.Context) (err error) {
 		operations = slices.Insert(operations, 0, keyOperation{Verb: "set", Key: sourceKey, Value: []byte(strings.Join(j.source, "\n"))})
 	}
 	if j.lockIndex, err = applyKVTxn(ctx, j.to, operations...); err != nil {
-		return fmt.Errorf("write the journal of the migration: %w", err)
+		return fmt.Errorf("write the migration journal: %w", err)
 	}
 	return j.load(ctx)
 }
@@ -107,7 +107,7 @@ func (j *journal) load(ctx context.Context) error {
 		Value []byte
 	}
 	if _, err := getJSON(ctx, j.to, "/v1/kv/"+journalPrefix, url.Values{"recurse": {""}}, &keys); err != nil {
-		return fmt.Errorf("read the journal of the migration: %w", err)
+		return fmt.Errorf("read the migration journal: %w", err)
 	}
 	for _, k := range keys {
 		switch k.Key {
@@ -116,12 +116,13 @@ func (j *journal) load(ctx context.Context) error {
 		case sourceKey:
 			known := strings.Split(string(k.Value), "\n")
 			if len(j.source) > 0 && !slices.ContainsFunc(j.source, func(id string) bool { return slices.Contains(known, id) }) {
-				return failure.New(failure.Conflict, "the new cluster has copies of another old cluster; end that migration with `ctl migrate -finish` before you copy from this one")
+				return failure.New(failure.Conflict, "a migration from a different cluster is in progress; complete it with "+
+					"`ctl migrate -finish` before starting this one")
 			}
 			continue
 		}
 		if len(k.Value)%recordSize != 0 {
-			return fmt.Errorf("the key %s, which belongs to the journal of the migration, is damaged; delete it, and its objects are compared again", k.Key)
+			return fmt.Errorf("migration journal key %s is corrupt; delete it so that its objects are compared again", k.Key)
 		}
 		for r := range slices.Chunk(k.Value, recordSize) {
 			j.records[binary.LittleEndian.Uint64(r)] = copyRecord{binary.LittleEndian.Uint64(r[8:]), binary.LittleEndian.Uint64(r[16:])}
@@ -156,7 +157,7 @@ func (j *journal) writeRecords(ctx context.Context, records map[uint64]copyRecor
 				return j.takeoverError(ctx)
 			}
 			if err != nil {
-				return fmt.Errorf("write the journal of the migration, key %s: %w", key, err)
+				return fmt.Errorf("write migration journal key %s: %w", key, err)
 			}
 			return nil
 		})
@@ -168,9 +169,9 @@ func (j *journal) writeRecords(ctx context.Context, records map[uint64]copyRecor
 func (j *journal) takeoverError(ctx context.Context) error {
 	var keys []struct{ Value []byte }
 	if _, err := getJSON(ctx, j.to, "/v1/kv/"+processKey, nil, &keys); err != nil || len(keys) == 0 {
-		return failure.New(failure.Conflict, "another ctl migrate has ended the migration with -finish")
+		return failure.New(failure.Conflict, "another ctl migrate process completed the migration with -finish")
 	}
-	return failure.Newf(failure.Conflict, "another ctl migrate has taken over: %s", keys[0].Value)
+	return failure.Newf(failure.Conflict, "another ctl migrate process has taken over: %s", keys[0].Value)
 }
 
 // waitForTakeover blocks until another process acquires the journal, which it returns as an error, or until ctx is

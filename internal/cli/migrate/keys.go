@@ -36,10 +36,10 @@ func listKeys(ctx context.Context, a manifest.Agent) (found []manifest.Document,
 		}
 		switch {
 		case k.Expires != 0:
-			skip("it expires, and the client that renews it will create it")
+			skip("it has a TTL; the client that renews it will re-create it")
 			return nil
 		case strings.ContainsRune(k.Key, utf8.RuneError):
-			skip("its name is not UTF-8")
+			skip("its name is not valid UTF-8")
 			return nil
 		}
 		text, err := json.Marshal(manifest.Key{Base64: k.Value, Flags: k.Flags})
@@ -94,7 +94,7 @@ func applyKeyChangesBatched(ctx context.Context, to manifest.Agent, changes []ma
 				if err != nil && manifest.NeedsTransaction(change.Document().Name) {
 					reason = applyKeyChangesAtomically(reqCtx, to, batch[i:i+1])
 					if client.StatusCode(reason) == http.StatusConflict {
-						reason = failure.New(failure.Conflict, "it was changed by another client in the meantime, and was not overwritten")
+						reason = failure.New(failure.Conflict, "it was modified concurrently by another client and was not overwritten")
 					}
 				}
 				mu.Lock()

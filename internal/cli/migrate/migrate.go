@@ -77,7 +77,7 @@ func New(ctx context.Context, c Config) (*Migration, error) {
 	c.To = retryingAgent{c.To}
 	source, err := listServerIDs(ctx, c.From)
 	if err != nil {
-		return nil, fmt.Errorf("read the servers of the old cluster: %w", err)
+		return nil, fmt.Errorf("list the servers in the old cluster: %w", err)
 	}
 	j := &journal{to: c.To, source: source}
 	return &Migration{

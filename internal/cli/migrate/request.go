@@ -48,7 +48,7 @@ func streamJSONArray[T any](ctx context.Context, a manifest.Agent, path string, 
 
 func forEachArrayElement[T any](d *json.Decoder, use func(T) error) error {
 	if begin, err := d.Token(); err != nil || begin != json.Delim('[') {
-		return cmp.Or(err, errors.New("a list is required"))
+		return cmp.Or(err, errors.New("expected a JSON array"))
 	}
 	for d.More() {
 		var element T
@@ -104,7 +104,8 @@ func (c unfilteredAgent) Do(ctx context.Context, method, path string, query url.
 		return nil, err
 	case resp.StatusCode == http.StatusForbidden, resp.Header.Get(api.FilteredHeader) != "":
 		resp.Body.Close()
-		return nil, failure.Newf(failure.PermissionDenied, "the token for the old cluster lacks rights for %s; use a management token of that cluster", path)
+		return nil, failure.Newf(failure.PermissionDenied, "the token for the old cluster lacks permissions for %s; use a "+
+			"management token from that cluster", path)
 	}
 	return resp, nil
 }
@@ -202,11 +203,11 @@ func UnsupportedFeatures(ctx context.Context, from manifest.Agent) (features []s
 	for _, kind := range []string{"partition", "namespace"} {
 		var list []struct{ Name string }
 		if _, err := getJSON(ctx, from, "/v1/"+kind+"s", nil, &list); err != nil {
-			return nil, fmt.Errorf("read the %ss of the old cluster: %w", kind, err)
+			return nil, fmt.Errorf("list the %ss in the old cluster: %w", kind, err)
 		}
 		for _, p := range list {
 			if p.Name != "default" {
-				features = append(features, kind+" "+p.Name+" of Consul Enterprise")
+				features = append(features, kind+" "+p.Name+" (Consul Enterprise only)")
 			}
 		}
 	}
@@ -215,10 +216,10 @@ func UnsupportedFeatures(ctx context.Context, from manifest.Agent) (features []s
 	}
 	var intentions []struct{}
 	if _, err := getJSON(ctx, from, "/v1/connect/intentions", nil, &intentions); err != nil {
-		return nil, fmt.Errorf("read the intentions of the old cluster: %w", err)
+		return nil, fmt.Errorf("list the intentions in the old cluster: %w", err)
 	}
 	if len(intentions) > 0 {
-		features = append(features, fmt.Sprintf("%d intentions of a version before Consul 1.9: update the old cluster to copy them", len(intentions)))
+		features = append(features, fmt.Sprintf("%d intentions in the format used before Consul 1.9; upgrade the old cluster to migrate them", len(intentions)))
 	}
 	return features, nil
 }

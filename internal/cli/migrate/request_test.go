@@ -106,7 +106,7 @@ func TestFilteredLists(t *testing.T) {
 		{responses: []string{"200 []"}, header: http.Header{"X-Consul-Results-Filtered-By-Acls": {"true"}}},
 	} {
 		_, _, err := listKeys(t.Context(), unfilteredAgent{agent})
-		if !failure.Is(err, failure.PermissionDenied) || !strings.Contains(err.Error(), "lacks rights for /v1/kv/") {
+		if !failure.Is(err, failure.PermissionDenied) || !strings.Contains(err.Error(), "lacks permissions for /v1/kv/") {
 			t.Errorf("list of keys with a response %s: error %v, want one about missing rights", agent.responses[0], err)
 		}
 	}
@@ -122,7 +122,7 @@ func TestTokensThatCannotBeCopied(t *testing.T) {
 	if err != nil || len(found) != 1 || found[0].Name != "3" {
 		t.Errorf("tokens %v, error %v, want only token 3", found, err)
 	}
-	if len(omitted) != 2 || !strings.Contains(omitted[0].Reason, "before 1.4") || omitted[1].Reason != "it has expired" {
+	if len(omitted) != 2 || !strings.Contains(omitted[0].Reason, "before Consul 1.4") || omitted[1].Reason != "it has expired" {
 		t.Errorf("omitted %+v, want tokens 1 and 2 with the reasons", omitted)
 	}
 	if _, _, err := listTokens(t.Context(), &scriptedAgent{responses: []string{`200 [{"AccessorID":"1","SecretID":"<hidden>"}]`}}); !failure.Is(err, failure.PermissionDenied) {
@@ -186,9 +186,9 @@ func TestUnsupportedFeatures(t *testing.T) {
 		{agentByPath{
 			"/v1/namespaces": `200 [{"Name":"default"},{"Name":"team"}]`, "/v1/partitions": `200 [{"Name":"default"},{"Name":"edge"}]`,
 			"/v1/config/service-intentions": "200 []", "/v1/connect/intentions": `200 [{}]`,
-		}, []string{"partition edge of Consul Enterprise", "namespace team of Consul Enterprise"}},
+		}, []string{"partition edge (Consul Enterprise only)", "namespace team (Consul Enterprise only)"}},
 		{agentByPath{"/v1/config/service-intentions": "400 invalid config entry kind: service-intentions", "/v1/connect/intentions": `200 [{},{}]`},
-			[]string{"2 intentions of a version before Consul 1.9: update the old cluster to copy them"}},
+			[]string{"2 intentions in the format used before Consul 1.9; upgrade the old cluster to migrate them"}},
 	} {
 		got, err := UnsupportedFeatures(t.Context(), test.agent)
 		if err != nil || !slices.Equal(got, test.want) {

@@ -70,7 +70,7 @@ func (c *serviceMirror) sync(ctx context.Context) error {
 	}
 	if c.written == nil {
 		if c.written, err = listMirroredNodes(ctx, c.to, c.origin); err != nil {
-			return fmt.Errorf("read the copies of services: %w", err)
+			return fmt.Errorf("read mirrored services: %w", err)
 		}
 	}
 	changes := manifest.Plan(slices.Collect(maps.Values(wanted)), slices.Collect(maps.Values(c.written)))
@@ -87,7 +87,7 @@ func (c *serviceMirror) sync(ctx context.Context) error {
 	c.written = wanted
 	if err := errors.Join(errs...); err != nil {
 		c.written = nil
-		return fmt.Errorf("write the copies of services: %w", errs[slices.IndexFunc(errs, func(err error) bool { return err != nil })])
+		return fmt.Errorf("write mirrored services: %w", errs[slices.IndexFunc(errs, func(err error) bool { return err != nil })])
 	}
 	return nil
 }

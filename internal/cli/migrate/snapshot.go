@@ -50,7 +50,7 @@ var recomputedTypes = []string{
 func ReadSnapshot(from io.Reader) (*Snapshot, error) {
 	in := bufio.NewReaderSize(from, 1<<16)
 	if begin, _ := in.Peek(2); string(begin) == "\x1f\x8b" { // a short input is reported below
-		return nil, errors.New(`this is a snapshot that is not decoded; use the output of "consul snapshot decode FILE"`)
+		return nil, errors.New(`the snapshot must be decoded first; use the output of "consul snapshot decode FILE"`)
 	}
 	r := newSnapshotReader()
 	lines := json.NewDecoder(in)
@@ -62,16 +62,16 @@ func ReadSnapshot(from io.Reader) (*Snapshot, error) {
 		err := lines.Decode(&line)
 		switch {
 		case errors.Is(err, io.EOF) && n == 1:
-			return nil, errors.New(`the input is empty; use the output of "consul snapshot decode FILE", which Consul 1.19 and later have`)
+			return nil, errors.New(`the input is empty; use the output of "consul snapshot decode FILE" (Consul 1.19 or later)`)
 		case errors.Is(err, io.EOF):
 			return r.buildSnapshot(), nil
 		case errors.Is(err, io.ErrUnexpectedEOF):
-			return nil, fmt.Errorf("the input ends in the middle of object %d; decode the snapshot again", n)
+			return nil, fmt.Errorf("the input is truncated at object %d; decode the snapshot again", n)
 		case err == nil && (line.Type == "" || len(line.Data) == 0):
-			err = errors.New("it has no Type or no Data")
+			err = errors.New("missing Type or Data")
 		}
 		if err != nil {
-			return nil, fmt.Errorf("object %d is not a line of `consul snapshot decode`: %w; use the output of this command of Consul 1.19 or later", n, err)
+			return nil, fmt.Errorf("cannot parse object %d: %w; use the output of `consul snapshot decode` (Consul 1.19 or later)", n, err)
 		}
 		r.addObject(n, line.Type, line.Data)
 	}
@@ -91,7 +91,7 @@ func (s *Snapshot) UnknownTypes() []string {
 // Do implements manifest.Agent.
 func (s *Snapshot) Do(_ context.Context, method, path string, query url.Values, _ []byte) (*http.Response, error) {
 	if method != http.MethodGet {
-		return nil, fmt.Errorf("%s %s: a snapshot cannot be changed", method, path)
+		return nil, fmt.Errorf("%s %s: snapshots are read-only", method, path)
 	}
 	if path == "/v1/kv/" {
 		return newResponse(http.StatusOK, &keyListReader{remaining: s.keys}), nil
@@ -105,7 +105,7 @@ func (s *Snapshot) Do(_ context.Context, method, path string, query url.Values, 
 	}
 	text, err := json.Marshal(out)
 	if err != nil {
-		return nil, fmt.Errorf("encode %s of the snapshot: %w", path, err)
+		return nil, fmt.Errorf("encode %s from the snapshot: %w", path, err)
 	}
 	return newResponse(http.StatusOK, bytes.NewReader(text)), nil
 }

@@ -84,7 +84,7 @@ func TestSnapshotEqualsCluster(t *testing.T) {
 			t.Fatal(err)
 		}
 		got, left := listDocumentLines(t, readSnapshot(t, string(text)))
-		if wantLeft := []string{"prepared-query short: it ends with a session"}; !slices.Equal(left, wantLeft) {
+		if wantLeft := []string{"prepared-query short: it is tied to a session"}; !slices.Equal(left, wantLeft) {
 			t.Errorf("%s: left %q, want %q", file, left, wantLeft)
 		}
 		for line := range strings.SplitSeq(strings.TrimSpace(string(want)), "\n") {
@@ -106,12 +106,12 @@ func TestInvalidSnapshots(t *testing.T) {
 	const key = `{"Type":"KVS","Data":{"Key":"a","Value":"YQ=="}}`
 	for _, test := range []struct{ name, text, want string }{
 		{"no object", "", "the input is empty"},
-		{"no JSON", key + "\nx", "object 2 is not a line of `consul snapshot decode`"},
-		{"no type", key + "\n" + `{"Data":{}}`, "object 2 is not a line"},
-		{"no data", `{"Type":"KVS"}`, "object 1 is not a line"},
-		{"a type of another form", `{"Type":2,"Data":{}}`, "object 1 is not a line"},
-		{"cut off", key + "\n" + key[:30], "ends in the middle of object 2"},
-		{"not decoded", "\x1f\x8b\x08\x00", "a snapshot that is not decoded"},
+		{"no JSON", key + "\nx", "cannot parse object 2"},
+		{"no type", key + "\n" + `{"Data":{}}`, "cannot parse object 2"},
+		{"no data", `{"Type":"KVS"}`, "cannot parse object 1"},
+		{"a type of another form", `{"Type":2,"Data":{}}`, "cannot parse object 1"},
+		{"cut off", key + "\n" + key[:30], "is truncated at object 2"},
+		{"not decoded", "\x1f\x8b\x08\x00", "the snapshot must be decoded first"},
 	} {
 		if _, err := ReadSnapshot(strings.NewReader(test.text)); err == nil || !strings.Contains(err.Error(), test.want) {
 			t.Errorf("%s: error %v, want one that contains %q", test.name, err, test.want)
@@ -132,17 +132,17 @@ func TestOmittedObjects(t *testing.T) {
 		{name: "unknown types", text: `{"Type":"Peering","Data":{}} {"Type":"New","Data":[]} {"Type":"New","Data":{}} {"Type":"ConfigEntry","Data":{"Kind":"new"}}`,
 			unknown: []string{"1 of type ConfigEntry with kind new", "2 of type New", "1 of type Peering"}},
 		{name: "an empty unknown member", text: `{"Type":"KVS","Data":{"Key":"a","New":{"B":[],"C":0}}}`, copied: []string{"key a"}},
-		{name: "an unknown member with a value", text: `{"Type":"KVS","Data":{"Key":"a","New":{"B":1}}}`, left: []string{"key a: this version of ctl does not know its member New"}},
+		{name: "an unknown member with a value", text: `{"Type":"KVS","Data":{"Key":"a","New":{"B":1}}}`, left: []string{"key a: this version of ctl does not support its field New"}},
 		{name: "the default namespace", text: `{"Type":"KVS","Data":{"Key":"a","Namespace":"default","Partition":"default"}}`, copied: []string{"key a"}},
-		{name: "another namespace", text: `{"Type":"KVS","Data":{"Key":"a","Namespace":"b"}}`, left: []string{"key a: this version of ctl does not know its member Namespace"}},
-		{name: "a value that is not base64", text: `{"Type":"KVS","Data":{"Key":"a","Value":"!"}}`, left: []string{"key a: this version of ctl does not understand it: "}},
+		{name: "another namespace", text: `{"Type":"KVS","Data":{"Key":"a","Namespace":"b"}}`, left: []string{"key a: this version of ctl does not support its field Namespace"}},
+		{name: "a value that is not base64", text: `{"Type":"KVS","Data":{"Key":"a","Value":"!"}}`, left: []string{"key a: this version of ctl cannot parse it: "}},
 		{name: "no name", text: policy + `{"Type":"KVS","Data":{"Name":"a"}}`, copied: []string{"policy read"}, left: []string{"key in object 2 of the snapshot: "}},
 		{name: "a deleted policy", text: `{"Type":"ACLToken","Data":{"AccessorID":"t","SecretID":"s","Policies":[{"ID":"p1"},{"ID":"p2","Name":"old"}]}}` + policy,
 			copied: []string{"policy read", `token t with {"SecretID":"s","Description":"","Policies":[{"Name":"read"}],"Local":false}`}},
-		{name: "no policies", text: `{"Type":"ACLToken","Data":{"AccessorID":"t","SecretID":"s","Policies":[{"ID":"p1"}]}}`, left: []string{"token t: the name of its policy or role p1 is unknown"}},
+		{name: "no policies", text: `{"Type":"ACLToken","Data":{"AccessorID":"t","SecretID":"s","Policies":[{"ID":"p1"}]}}`, left: []string{"token t: cannot find the name of its policy or role p1 in the snapshot"}},
 		{name: "an expired token", text: `{"Type":"ACLToken","Data":{"AccessorID":"t","SecretID":"s","ExpirationTime":"2020-01-01T00:00:00Z"}}`},
 		{name: "rights of another version", text: `{"Type":"ACLToken","Data":{"AccessorID":"t","SecretID":"s","ServiceIdentities":[{"ServiceName":"a","New":"b"}]}}`,
-			left: []string{"token t: this version of ctl does not know its member ServiceIdentities.New"}},
+			left: []string{"token t: this version of ctl does not support its field ServiceIdentities.New"}},
 		{name: "a binding rule of another version", text: `{"Type":"ACLAuthMethod","Data":{"Name":"m","Type":"jwt"}} {"Type":"ACLBindingRule","Data":{"ID":"r","AuthMethod":"m","New":1}}`,
 			left: []string{"binding-rule r: ", "auth-method m: one of its binding rules cannot be copied"}},
 		{name: "nodes", text: `{"Type":"Register","Data":{"Node":"external","Address":"10.0.0.1"}} {"Type":"Register","Data":{"Node":"external","Address":"10.0.0.1","Service":{"Service":"db"}}}
@@ -150,7 +150,7 @@ func TestOmittedObjects(t *testing.T) {
 			{"Type":"Register","Data":{"Node":"agent","Address":"10.0.0.2","Service":{"Service":"web"}}} {"Type":"Register","Data":{"Node":"imported","Address":"10.0.0.3","PeerName":"b"}}`,
 			copied: []string{`external-node external with {"Address":"10.0.0.1","Services":[{"ID":"db","Service":"db"}]}`}},
 		{name: "a node of another version", text: `{"Type":"Register","Data":{"Node":"a","Address":"10.0.0.1","Service":{"Service":"db","New":1}}}`,
-			left: []string{"external-node a: this version of ctl does not know its member Service.New"}},
+			left: []string{"external-node a: this version of ctl does not support its field Service.New"}},
 	} {
 		s := readSnapshot(t, test.text)
 		lines, left := listDocumentLines(t, s)

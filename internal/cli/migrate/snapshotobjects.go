@@ -181,7 +181,7 @@ func (r *snapshotReader) addObject(position int, typeName string, data json.RawM
 	case "ACLToken":
 		var t storedToken
 		if reason := decodeOrOmitReason(data, &t); reason != "" || t.AccessorID == "" || t.SecretID == "" {
-			r.recordOmitted(position, KindToken, t.AccessorID, cmp.Or(reason, "it has no AccessorID or no SecretID"))
+			r.recordOmitted(position, KindToken, t.AccessorID, cmp.Or(reason, "its AccessorID or SecretID is missing"))
 			return
 		}
 		if t.ExpirationTime == nil || t.ExpirationTime.After(time.Now()) {
@@ -197,7 +197,7 @@ func (r *snapshotReader) addObject(position int, typeName string, data json.RawM
 	case "ACLBindingRule":
 		var rule storedRule
 		if reason := decodeOrOmitReason(data, &rule); reason != "" || rule.AuthMethod == "" {
-			r.recordOmitted(position, "binding-rule", rule.ID, cmp.Or(reason, "it has no AuthMethod"))
+			r.recordOmitted(position, "binding-rule", rule.ID, cmp.Or(reason, "its AuthMethod is missing"))
 			r.partial[rule.AuthMethod] = true
 			return
 		}
@@ -221,8 +221,8 @@ func (r *snapshotReader) addObject(position int, typeName string, data json.RawM
 }
 
 const (
-	reasonNoName     = "it has no name or no ID"
-	reasonUnparsable = "this version of ctl does not understand it: "
+	reasonNoName     = "its name or ID is missing"
+	reasonUnparsable = "this version of ctl cannot parse it: "
 )
 
 // addConfigEntry adds a configuration entry. Consul 1.16 stores it as the member Entry of an object, which may contain
@@ -230,7 +230,7 @@ const (
 func (r *snapshotReader) addConfigEntry(position int, data json.RawMessage) {
 	members, err := decodeObject(data)
 	if err != nil {
-		r.recordOmitted(position, "configuration entry", "", reasonUnparsable+err.Error())
+		r.recordOmitted(position, "config entry", "", reasonUnparsable+err.Error())
 		return
 	}
 	kind, _ := members["Kind"].(string)
@@ -282,7 +282,7 @@ func (r *snapshotReader) buildSnapshot() *Snapshot {
 	for _, role := range r.storedRoles {
 		found, unknown := r.policies.resolveLinks(role.Policies)
 		if unknown != "" {
-			r.recordOmitted(0, manifest.KindRole, role.Name, "the name of its policy "+unknown+" is unknown")
+			r.recordOmitted(0, manifest.KindRole, role.Name, "cannot find the name of its policy "+unknown+" in the snapshot")
 			continue
 		}
 		role.Policies = found
@@ -293,7 +293,7 @@ func (r *snapshotReader) buildSnapshot() *Snapshot {
 		t.Policies, noPolicy = r.policies.resolveLinks(t.Policies)
 		t.Roles, noRole = r.roles.resolveLinks(t.Roles)
 		if unknown := cmp.Or(noPolicy, noRole); unknown != "" {
-			r.recordOmitted(0, KindToken, t.AccessorID, "the name of its policy or role "+unknown+" is unknown")
+			r.recordOmitted(0, KindToken, t.AccessorID, "cannot find the name of its policy or role "+unknown+" in the snapshot")
 			continue
 		}
 		r.appendToListResponse("/v1/acl/tokens", t)
@@ -366,7 +366,7 @@ func decodeOrOmitReason(data json.RawMessage, object any) string {
 	case err != nil:
 		return reasonUnparsable + err.Error()
 	case unknown != "":
-		return "this version of ctl does not know its member " + unknown
+		return "this version of ctl does not support its field " + unknown
 	}
 	return ""
 }

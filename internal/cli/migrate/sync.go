@@ -43,13 +43,13 @@ func (m *Migration) Sync(ctx context.Context) error {
 		}
 		wg.Go(func() { m.runSyncLoop(ctx, what, interval, changed, pass) })
 	}
-	startLoop("copy the keys", resyncInterval, m.From, []string{"/v1/kv/?keys=&separator=/"},
+	startLoop("copy KV keys", resyncInterval, m.From, []string{"/v1/kv/?keys=&separator=/"},
 		func(ctx context.Context) error { return m.syncObjectGroup(ctx, m.keys) })
-	startLoop("copy policies, tokens, entries and queries", pollInterval, nil, nil,
+	startLoop("copy policies, tokens, config entries and prepared queries", pollInterval, nil, nil,
 		func(ctx context.Context) error { return m.syncObjectGroup(ctx, m.objects) })
-	startLoop("register the services of the old cluster in the new one", resyncInterval, m.From, catalogWatchPaths(), toNew.sync)
-	startLoop("register the services of the new cluster in the old one", resyncInterval, m.To, catalogWatchPaths(), toOld.sync)
-	startLoop("copy the states of external checks", resyncInterval, m.From, []string{"/v1/health/state/any"}, m.health.copyExternalCheckStatuses)
+	startLoop("mirror services from the old cluster to the new cluster", resyncInterval, m.From, catalogWatchPaths(), toNew.sync)
+	startLoop("mirror services from the new cluster to the old cluster", resyncInterval, m.To, catalogWatchPaths(), toOld.sync)
+	startLoop("copy the status of external checks", resyncInterval, m.From, []string{"/v1/health/state/any"}, m.health.copyExternalCheckStatuses)
 	err := m.journal.waitForTakeover(ctx)
 	stop()
 	wg.Wait()

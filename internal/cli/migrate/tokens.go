@@ -74,14 +74,15 @@ func listTokens(ctx context.Context, a manifest.Agent) (found []manifest.Documen
 		}
 		switch {
 		case t.Legacy:
-			skip("its rights are rules of its own, as in Consul before 1.4; give it policies in the old cluster (consul acl token update -upgrade-legacy)")
+			skip("it is a legacy token with embedded rules (before Consul 1.4); attach policies to it in the old cluster with " +
+				"`consul acl token update -upgrade-legacy`")
 			continue
 		case t.ExpirationTime != nil && time.Until(*t.ExpirationTime) <= 0:
 			skip("it has expired")
 			continue
 		}
 		if t.SecretID == api.HiddenSecret {
-			return nil, nil, failure.New(failure.PermissionDenied, `the secrets of tokens are hidden: the token needs acl = "write"`)
+			return nil, nil, failure.New(failure.PermissionDenied, `token SecretIDs are hidden; use a token with acl = "write"`)
 		}
 		t.Policies, t.Roles = makeLinksPortable(t.Policies), makeLinksPortable(t.Roles)
 		if t.ExpirationTime != nil {

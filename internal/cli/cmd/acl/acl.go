@@ -19,20 +19,20 @@ import (
 
 // NewCommand returns `ctl acl`.
 func NewCommand(f *cli.Factory) *cobra.Command {
-	return cli.Group("acl", "Decide who may do what",
+	return cli.Group("acl", "Manage ACL tokens, policies and roles",
 		`ctl acl bootstrap
 ctl acl policy create -name deploy -rules @deploy.hcl
 ctl acl token create -policy-name deploy
 ctl acl explain -token=SECRET key:write config/web`,
 		newBootstrapCommand(f), newInitCommand(f), newRefusedCommand(f), newEnforceCommand(f), newExplainCommand(f), newSetAgentTokenCommand(f),
-		cli.Group("policy", "Manage policies, which are lists of rules", "ctl acl policy list\nctl acl policy create -name deploy -rules @deploy.hcl", newPolicyWriteCommand(f, false), newPolicyWriteCommand(f, true), policies.newListCommand(f), policies.newReadCommand(f), policies.newDeleteCommand(f)),
-		cli.Group("role", "Manage roles, which combine policies", "ctl acl role list\nctl acl role create -name ops -policy-name deploy", newRoleWriteCommand(f, false), newRoleWriteCommand(f, true), roles.newListCommand(f), roles.newReadCommand(f), roles.newDeleteCommand(f)),
-		cli.Group("token", "Manage tokens", "ctl acl token list\nctl acl token create -policy-name deploy", newTokenCreateCommand(f), newTokenUpdateCommand(f), newTokenCloneCommand(f), tokens.newListCommand(f), newTokenReadCommand(f), tokens.newDeleteCommand(f)),
-		cli.Group("auth-method", "Manage the methods by which clients can log in", "ctl acl auth-method list\nctl acl auth-method read -name ci",
+		cli.Group("policy", "Manage ACL policies", "ctl acl policy list\nctl acl policy create -name deploy -rules @deploy.hcl", newPolicyWriteCommand(f, false), newPolicyWriteCommand(f, true), policies.newListCommand(f), policies.newReadCommand(f), policies.newDeleteCommand(f)),
+		cli.Group("role", "Manage ACL roles", "ctl acl role list\nctl acl role create -name ops -policy-name deploy", newRoleWriteCommand(f, false), newRoleWriteCommand(f, true), roles.newListCommand(f), roles.newReadCommand(f), roles.newDeleteCommand(f)),
+		cli.Group("token", "Manage ACL tokens", "ctl acl token list\nctl acl token create -policy-name deploy", newTokenCreateCommand(f), newTokenUpdateCommand(f), newTokenCloneCommand(f), tokens.newListCommand(f), newTokenReadCommand(f), tokens.newDeleteCommand(f)),
+		cli.Group("auth-method", "Manage auth methods", "ctl acl auth-method list\nctl acl auth-method read -name ci",
 			newAuthMethodWriteCommand(f, false), newAuthMethodWriteCommand(f, true), authMethods.newListCommand(f), authMethods.newReadCommand(f), authMethods.newDeleteCommand(f)),
-		cli.Group("binding-rule", "Manage the rules that give rights to logins", "ctl acl binding-rule list\nctl acl binding-rule read -id 4b7c9a1e",
+		cli.Group("binding-rule", "Manage binding rules for auth methods", "ctl acl binding-rule list\nctl acl binding-rule read -id 4b7c9a1e",
 			newBindingRuleWriteCommand(f, false), newBindingRuleWriteCommand(f, true), bindingRules.newListCommand(f), bindingRules.newReadCommand(f), bindingRules.newDeleteCommand(f)),
-		cli.Group("templated-policy", "Show the built-in policies with variables", "ctl acl templated-policy list\nctl acl templated-policy read -name builtin/dns", newTemplateListCommand(f), newTemplateReadCommand(f), newTemplatePreviewCommand(f)),
+		cli.Group("templated-policy", "Inspect the built-in templated policies", "ctl acl templated-policy list\nctl acl templated-policy read -name builtin/dns", newTemplateListCommand(f), newTemplateReadCommand(f), newTemplatePreviewCommand(f)),
 	)
 }
 
@@ -64,7 +64,7 @@ func (o *resourceType[T]) printObject(out *cli.Output, v *T, showMeta bool) erro
 }
 
 func addMetaFlag(cmd *cobra.Command) *bool {
-	return cmd.Flags().Bool("meta", false, "also show hashes and indexes")
+	return cmd.Flags().Bool("meta", false, "include hashes and Raft indexes in the output")
 }
 
 func (o *resourceType[T]) newListCommand(f *cli.Factory) *cobra.Command {
@@ -111,7 +111,7 @@ type selector[T any] struct {
 func (o *resourceType[T]) addSelectorFlags(cmd *cobra.Command) *selector[T] {
 	s := &selector[T]{resource: o}
 	if o.byID != nil {
-		cmd.Flags().StringVar(&s.id, cmp.Or(o.idFlag, "id"), "", "`ID` of the "+o.name+", or an unambiguous beginning of it")
+		cmd.Flags().StringVar(&s.id, cmp.Or(o.idFlag, "id"), "", "`ID` of the "+o.name+", or a unique ID prefix")
 	}
 	if o.byName != nil {
 		cmd.Flags().StringVar(&s.name, "name", "", "`NAME` of the "+o.name)
@@ -125,7 +125,7 @@ func (s *selector[T]) fetchSelected(cmd *cobra.Command, client *api.Client, q *a
 	var err error
 	switch {
 	case s.id != "" && s.name != "":
-		return nil, cli.Usagef(cmd, "Give either the ID or the name of the %s, not both", o.name)
+		return nil, cli.Usagef(cmd, "specify the %s by ID or by name, not both", o.name)
 	case s.name != "":
 		found, _, err = o.byName(client.ACL(), s.name, q)
 	case s.id != "":
@@ -145,7 +145,7 @@ func (s *selector[T]) fetchSelected(cmd *cobra.Command, client *api.Client, q *a
 		return nil, cli.Failf("Error reading the %s: %w", o.name, err)
 	}
 	if found == nil {
-		return nil, cli.Failf("Error! There is no %s %q; ctl acl %s list shows them", o.name, s.id+s.name, strings.ReplaceAll(o.name, " ", "-"))
+		return nil, cli.Failf("Error! Cannot find %s %q; run `ctl acl %s list` to see what exists", o.name, s.id+s.name, strings.ReplaceAll(o.name, " ", "-"))
 	}
 	return found, nil
 }
@@ -166,20 +166,20 @@ func (s *selector[T]) resolveIDPrefix(client *api.Client, q *api.QueryOptions) (
 	for _, v := range found {
 		if id := s.resource.id(v); strings.HasPrefix(id, s.id) {
 			if match != "" {
-				return "", cli.Failf("Error! Several %s have IDs that begin with %q", s.resource.plural, s.id)
+				return "", cli.Failf("Error! Multiple %s match the ID prefix %q", s.resource.plural, s.id)
 			}
 			match = id
 		}
 	}
 	if match == "" {
-		return "", cli.Failf("Error! There is no %s whose ID begins with %q", s.resource.name, s.id)
+		return "", cli.Failf("Error! No %s matches the ID prefix %q", s.resource.name, s.id)
 	}
 	return match, nil
 }
 
 func (o *resourceType[T]) newReadCommand(f *cli.Factory) *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "read [options]", Short: "Show one " + o.name, Args: cli.NoArguments,
+		Use: "read [options]", Short: "Show the details of one " + o.name, Args: cli.NoArguments,
 		Example: "ctl acl " + strings.ReplaceAll(o.name, " ", "-") + " read " + o.exampleSelectorFlag(),
 	}
 	meta, selected := addMetaFlag(cmd), o.addSelectorFlags(cmd)
@@ -238,13 +238,14 @@ func (o *resourceType[T]) newDeleteCommand(f *cli.Factory) *cobra.Command {
 func newBootstrapCommand(f *cli.Factory) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "bootstrap [options] [SECRET-FILE]",
-		Short: "Create the first token, which may do everything",
-		Long: `Create the first token, which may do everything, and print it. This works once for each
-cluster. If all such tokens are lost, the refusal names an index: write it to the file
-acl-bootstrap-reset in the data directory of the leader, and repeat the command.
+		Short: "Create the initial management token",
+		Long: `Create and print the initial management token, which has unrestricted access. A
+cluster can be bootstrapped only once. If you lose all management tokens, write
+the reset index from the error message to the file acl-bootstrap-reset in the
+leader's data directory, then run the command again.
 
-The argument is a file with the secret to use, or - for standard input; without it the
-secret is random.`,
+To choose the SecretID, pass a file that contains it, or - for stdin. By
+default, a random SecretID is generated.`,
 		Example: "ctl acl bootstrap\nctl acl bootstrap secret.txt",
 		Args:    cobra.MaximumNArgs(1),
 	}
@@ -256,7 +257,7 @@ secret is random.`,
 		if err != nil {
 			return err
 		}
-		if ok, err := change.Begin("create the first token"); !ok || err != nil {
+		if ok, err := change.Begin("create the initial management token"); !ok || err != nil {
 			return err
 		}
 		secret := ""
@@ -275,7 +276,8 @@ secret is random.`,
 		if err != nil {
 			if _, index, found := strings.Cut(err.Error(), "reset index: "); found {
 				index, _, _ = strings.Cut(index, ")")
-				return cli.Failf("Failed ACL bootstrapping: %w. If all management tokens are lost, write %s to the file acl-bootstrap-reset in the data directory of the leader, and repeat the command", err, index)
+				return cli.Failf("Failed ACL bootstrapping: %w. If you have lost all management tokens, write %s to the file "+
+					"acl-bootstrap-reset in the leader's data directory and run the command again", err, index)
 			}
 			return cli.Failf("Failed ACL bootstrapping: %w", err)
 		}
@@ -297,13 +299,15 @@ type authzCheck struct {
 func newExplainCommand(f *cli.Factory) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "explain [options] RESOURCE:ACCESS [NAME]",
-		Short: "Show whether a token may do something, and why",
-		Long: `Show whether a token may access a resource, and which rule of which policy decides. The
-token is that of -token, or of the context. With -accessor-id it is another one, which
-needs acl:read. The exit code is 1 if the access is denied.
+		Short: "Check a token's permissions and explain the result",
+		Long: `Check whether a token has access to a resource, and show the policy and rule
+that apply. By default, the command checks the token from -token or the current
+context. Use -accessor-id to check a different token (requires acl:read). The
+exit code is 1 if access is denied.
 
-Resources: acl agent event intention key keyring mesh node operator peering query service
-session. Access: read or write; for keys also list.`,
+RESOURCE is one of acl, agent, event, intention, key, keyring, mesh, node,
+operator, peering, query, service or session. ACCESS is read or write; key also
+supports list.`,
 		Example: `ctl acl explain -token=SECRET key:write config/web
 ctl acl explain -accessor-id 4b7c9a1e service:read web`,
 	}
@@ -311,11 +315,11 @@ ctl acl explain -accessor-id 4b7c9a1e service:read web`,
 	out, conn := f.Output(cmd), f.ConnectServer(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if len(args) == 0 || len(args) > 2 {
-			return cli.Usagef(cmd, "This command takes a resource with the access, such as key:write, and a name")
+			return cli.Usagef(cmd, "expected RESOURCE:ACCESS, such as key:write, and an optional name")
 		}
 		resource, access, found := strings.Cut(args[0], ":")
 		if !found {
-			return cli.Usagef(cmd, "%q has no access; write it like %s:read", args[0], args[0])
+			return cli.Usagef(cmd, "%q is missing the access level; for example, use %s:read", args[0], args[0])
 		}
 		q := authzCheck{Resource: resource, Access: access}
 		if len(args) == 2 {
@@ -337,10 +341,11 @@ ctl acl explain -accessor-id 4b7c9a1e service:read web`,
 		}
 		var results []authzCheck
 		if err := json.Unmarshal(resp.Body, &results); err != nil || len(results) != 1 {
-			return cli.Failf("The agent did not answer the question: %s", bytes.TrimSpace(resp.Body))
+			return cli.Failf("unexpected response from the agent: %s", bytes.TrimSpace(resp.Body))
 		}
 		if results[0].AccessorID != q.AccessorID {
-			return cli.FailKindf(failure.Unsupported, "The servers explain only the token of the request: those of this version of ctl or newer know -accessor-id. Give the secret with -token.")
+			return cli.FailKindf(failure.Unsupported, "the servers do not support -accessor-id; upgrade them to this version "+
+				"of ctl, or pass the token's SecretID with -token")
 		}
 		q = results[0]
 		view := cli.View[authzCheck]{Columns: []cli.Column[authzCheck]{
@@ -349,12 +354,12 @@ ctl acl explain -accessor-id 4b7c9a1e service:read web`,
 			{Name: "Rule", Value: func(q authzCheck) string { return q.Rule }},
 		}}
 		err = cli.ShowDocument(out, view, q, []authzCheck{q}, func(w io.Writer) error {
-			verdict, reason := "Denied", "no rule applies, so the default policy decides"
+			verdict, reason := "Denied", "no rule matches, so the default policy applies"
 			if q.Allow {
 				verdict = "Allowed"
 			}
 			if q.Rule != "" {
-				reason = fmt.Sprintf("the rule %s in the policy %s", q.Rule, q.Policy)
+				reason = fmt.Sprintf("rule %s in policy %s", q.Rule, q.Policy)
 			}
 			fmt.Fprintf(w, "%s: %s\n", verdict, reason)
 			return nil
@@ -370,25 +375,26 @@ ctl acl explain -accessor-id 4b7c9a1e service:read web`,
 func newSetAgentTokenCommand(f *cli.Factory) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "set-agent-token [options] TYPE TOKEN",
-		Short: "Set a token that an agent uses itself",
-		Long: `Set the secret of a token that the agent uses. Types:
+		Short: "Set one of an agent's ACL tokens",
+		Long: `Set one of the agent's ACL tokens. TOKEN is the SecretID, and TYPE is one of:
 
-  default      for requests without a token
-  agent        for the agent's own entry in the catalog
-  recovery     accepted by this agent while no server answers
-  dns          for answering DNS queries
-  replication  for copying ACLs from the primary datacenter
+  default      used for requests that have no token
+  agent        used to update the agent's own catalog entry
+  recovery     grants access to this agent while the servers are unreachable
+  dns          used to answer DNS queries
+  replication  used to replicate ACLs from the primary datacenter
   config_file_service_registration
-               for services in configuration files
+               used to register services defined in configuration files
 
-The agent forgets the token when it stops, unless acl.enable_token_persistence is set.`,
+The token is lost when the agent stops, unless acl.enable_token_persistence is
+set.`,
 		Example: "ctl acl set-agent-token agent SECRET",
 	}
 	conn := f.Connect(cmd)
 	var change *cli.Change
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if len(args) != 2 {
-			return cli.Usagef(cmd, "This command takes a type and the secret of a token (got %d arguments)", len(args))
+			return cli.Usagef(cmd, "expected a token type and a SecretID (got %d arguments)", len(args))
 		}
 		client, err := conn.Client()
 		if err != nil {
@@ -401,9 +407,9 @@ The agent forgets the token when it stops, unless acl.enable_token_persistence i
 			"config_file_service_registration": agent.UpdateConfigFileRegistrationToken, "dns": agent.UpdateDNSToken,
 		}[args[0]]
 		if !ok {
-			return cli.Usagef(cmd, "There is no type of token %q", args[0])
+			return cli.Usagef(cmd, "unknown token type %q", args[0])
 		}
-		if ok, err := change.Begin("set the token %q of the agent", args[0]); !ok || err != nil {
+		if ok, err := change.Begin("set the agent's %q token", args[0]); !ok || err != nil {
 			return err
 		}
 		if _, err := set(args[1], w); err != nil {

@@ -47,16 +47,16 @@ func TestExplainByAccessor(t *testing.T) {
 	clitest.Check(t, acl.NewCommand, []clitest.Case{
 		{
 			Name: "a beginning", Args: "acl explain -accessor-id 4b7c key:read a", Responses: map[string]clitest.Response{"GET /v1/acl/tokens": list, authorize: {Body: response}},
-			Out: "Allowed: the rule key \"a\" {} in the policy p\n",
+			Out: "Allowed: rule key \"a\" {} in policy p\n",
 		},
 		{
 			Name: "no such token", Args: "acl explain -accessor-id 6 key:read a", Responses: map[string]clitest.Response{"GET /v1/acl/tokens": list}, Code: 1,
-			Err: "Error! There is no token whose ID begins with \"6\"",
+			Err: "Error! No token matches the ID prefix \"6\"",
 		},
 		{
 			Name: "older servers, which answer for the token of the request", Args: "acl explain -accessor-id " + accessor + " key:read a", Code: 1,
 			Responses: map[string]clitest.Response{authorize: {Body: `[{"Resource":"key","Segment":"a","Access":"read","Allow":true}]`}},
-			Err:       "The servers explain only the token of the request: ",
+			Err:       "the servers do not support -accessor-id; ",
 		},
 	})
 }

@@ -58,30 +58,31 @@ func printAuthMethod(w io.Writer, m *api.ACLAuthMethod, showMeta bool) {
 func newAuthMethodWriteCommand(f *cli.Factory, update bool) *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "create [options]", Short: "Create an auth method", Args: cli.NoArguments,
-		Long: `Create a method by which clients can log in: with JSON Web Tokens (jwt) or with service
-accounts of Kubernetes (kubernetes). The settings are the JSON of -config.`,
+		Long: `Create an auth method that lets clients log in with a JSON Web Token (type jwt)
+or a Kubernetes service account (type kubernetes). Pass the method's
+configuration as JSON with -config.`,
 		Example: `ctl acl auth-method create -name ci -type jwt -config @ci.json`,
 	}
 	verb := "create"
 	if update {
-		cmd.Use, cmd.Short, verb = "update [options]", "Change an auth method", "update"
-		cmd.Long = "Change an auth method. What is not given stays as it is, except with -no-merge."
+		cmd.Use, cmd.Short, verb = "update [options]", "Update an auth method", "update"
+		cmd.Long = "Update an auth method. Fields that you omit keep their current values, unless\nyou pass -no-merge."
 		cmd.Example = "ctl acl auth-method update -name ci -max-token-ttl 30m"
 	}
 	flags := cmd.Flags()
 	name := flags.String("name", "", "`NAME` of the auth method")
-	typ := flags.String("type", "", "`TYPE`: jwt or kubernetes")
-	display := flags.String("display-name", "", "`NAME` to show in user interfaces")
-	description := flags.String("description", "", "`TEXT` for lists")
-	ttl := flags.Duration("max-token-ttl", 0, "`TIME` after which tokens of this method are not valid any more")
-	locality := flags.String("token-locality", "", "`local` or global: where the tokens are valid")
-	config := flags.String("config", "", "settings as `JSON`, @FILE or -")
-	host := flags.String("kubernetes-host", "", "`URL` of the API server of Kubernetes")
-	ca := flags.String("kubernetes-ca-cert", "", "`PEM` certificate of its authority, @FILE or -")
-	jwt := flags.String("kubernetes-service-account-jwt", "", "`TOKEN` of a service account that may review tokens")
+	typ := flags.String("type", "", "auth method `TYPE`: jwt or kubernetes")
+	display := flags.String("display-name", "", "display `NAME` for user interfaces")
+	description := flags.String("description", "", "`DESCRIPTION` of the auth method")
+	ttl := flags.Duration("max-token-ttl", 0, "`DURATION` after which tokens created by this auth method expire")
+	locality := flags.String("token-locality", "", "`SCOPE` of the tokens that this auth method creates: local or global")
+	config := flags.String("config", "", "auth method configuration as `JSON`, @FILE, or - for stdin")
+	host := flags.String("kubernetes-host", "", "`URL` of the Kubernetes API server")
+	ca := flags.String("kubernetes-ca-cert", "", "CA certificate of the Kubernetes API server as `PEM`, @FILE, or - for stdin")
+	jwt := flags.String("kubernetes-service-account-jwt", "", "`JWT` of a service account that has permission to review tokens")
 	noMerge := new(bool)
 	if update {
-		noMerge = flags.Bool("no-merge", false, "remove what is not given")
+		noMerge = flags.Bool("no-merge", false, "clear omitted fields instead of keeping their current values")
 	}
 	meta, conn := addMetaFlag(cmd), f.ConnectServer(cmd)
 	var change *cli.Change
@@ -109,7 +110,7 @@ accounts of Kubernetes (kubernetes). The settings are the JSON of -config.`,
 				return cli.Failf("Error reading the auth method: %w", err)
 			}
 			if old == nil {
-				return cli.Failf("Error! There is no auth method %q", *name)
+				return cli.Failf("Error! Cannot find auth method %q", *name)
 			}
 			if *noMerge {
 				m.Type = old.Type
@@ -128,11 +129,11 @@ accounts of Kubernetes (kubernetes). The settings are the JSON of -config.`,
 		if *config != "" {
 			data, err := f.ReadData(*config)
 			if err != nil {
-				return cli.Failf("Error loading the settings: %w", err)
+				return cli.Failf("Error loading the configuration: %w", err)
 			}
 			m.Config = nil
 			if err := json.Unmarshal(data, &m.Config); err != nil {
-				return cli.Failf("The settings are not valid JSON: %w", err)
+				return cli.Failf("-config is not valid JSON: %w", err)
 			}
 		}
 		if m.Config == nil {
@@ -192,8 +193,9 @@ func printBindingRule(w io.Writer, r *api.ACLBindingRule, showMeta bool) {
 func newBindingRuleWriteCommand(f *cli.Factory, update bool) *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "create [options]", Short: "Create a binding rule", Args: cli.NoArguments,
-		Long: `Create a binding rule. It gives rights to the tokens of logins that the selector matches.
-Names may contain attributes of the login, such as ${value.team} or ${serviceaccount.name}.`,
+		Long: `Create a binding rule. A binding rule grants permissions to the token created by
+a login if the login matches the rule's selector. The bind name can include
+login attributes, such as ${value.team} or ${serviceaccount.name}.`,
 		Example: `ctl acl binding-rule create -method ci -bind-type role -bind-name deploy
 ctl acl binding-rule create -method ci -bind-name '${value.team}-ci'`,
 	}
@@ -201,20 +203,20 @@ ctl acl binding-rule create -method ci -bind-name '${value.team}-ci'`,
 	var id, bindType string
 	flags := cmd.Flags()
 	if update {
-		cmd.Use, cmd.Short = "update [options]", "Change a binding rule"
-		cmd.Long = "Change a binding rule. What is not given stays as it is, except with -no-merge."
+		cmd.Use, cmd.Short = "update [options]", "Update a binding rule"
+		cmd.Long = "Update a binding rule. Fields that you omit keep their current values, unless\nyou pass -no-merge."
 		cmd.Example = "ctl acl binding-rule update -id 4b7c9a1e -selector 'value.branch == main'"
-		flags.StringVar(&id, "id", "", "`ID` of the binding rule, or an unambiguous beginning of it")
+		flags.StringVar(&id, "id", "", "`ID` of the binding rule, or a unique ID prefix")
 	}
 	flags.StringVar(&r.AuthMethod, "method", "", "`NAME` of the auth method")
-	flags.StringVar(&bindType, "bind-type", "service", "`TYPE`: service, node, role, policy or templated-policy")
-	flags.StringVar(&r.BindName, "bind-name", "", "`NAME` of what the rule gives")
-	vars := flags.StringArray("bind-vars", nil, "`NAME:VALUE` of a variable of the templated policy")
-	flags.StringVar(&r.Selector, "selector", "", "`EXPRESSION` for the logins to which the rule applies; all if empty")
-	flags.StringVar(&r.Description, "description", "", "`TEXT` for lists")
+	flags.StringVar(&bindType, "bind-type", "service", "binding `TYPE`: service, node, role, policy or templated-policy")
+	flags.StringVar(&r.BindName, "bind-name", "", "`NAME` of the service, node, role or policy to bind to")
+	vars := flags.StringArray("bind-vars", nil, "templated policy variable, as `NAME:VALUE`")
+	flags.StringVar(&r.Selector, "selector", "", "`EXPRESSION` that selects the logins the rule applies to; empty matches all logins")
+	flags.StringVar(&r.Description, "description", "", "`DESCRIPTION` of the binding rule")
 	noMerge := new(bool)
 	if update {
-		noMerge = flags.Bool("no-merge", false, "remove what is not given")
+		noMerge = flags.Bool("no-merge", false, "clear omitted fields instead of keeping their current values")
 	}
 	meta, conn := addMetaFlag(cmd), f.ConnectServer(cmd)
 	var change *cli.Change
@@ -310,7 +312,7 @@ func newTemplateReadCommand(f *cli.Factory) *cobra.Command {
 			return cli.Failf("Error reading templated policy %q: %w", *name, err)
 		}
 		if t == nil {
-			return cli.Failf("Error! There is no templated policy %q; ctl acl templated-policy list shows them", *name)
+			return cli.Failf("Error! Cannot find templated policy %q; run `ctl acl templated-policy list` to see what exists", *name)
 		}
 		return cli.ShowDocument(out, templateView, t, []api.ACLTemplatedPolicyResponse{*t}, func(w io.Writer) error {
 			_, err := fmt.Fprintf(w, "Name: %s\nRules:\n%s", t.TemplateName, t.Template)
@@ -322,11 +324,11 @@ func newTemplateReadCommand(f *cli.Factory) *cobra.Command {
 
 func newTemplatePreviewCommand(f *cli.Factory) *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "preview [options]", Short: "Show the rules of a templated policy with its variables", Args: cli.NoArguments,
+		Use: "preview [options]", Short: "Preview a templated policy with its variables filled in", Args: cli.NoArguments,
 		Example: "ctl acl templated-policy preview -name builtin/service -var name:web",
 	}
 	name := cmd.Flags().String("name", "", "`NAME` of the templated policy")
-	vars := cmd.Flags().StringArray("var", nil, "`NAME:VALUE` of a variable")
+	vars := cmd.Flags().StringArray("var", nil, "template variable, as `NAME:VALUE`")
 	meta, out, conn := addMetaFlag(cmd), f.Output(cmd), f.ConnectServer(cmd)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		if *name == "" {

@@ -34,10 +34,11 @@ func (i *aclRollout) fetchPhaseUnlessConfigured(ctx context.Context) (api.ACLPha
 		return p, err
 	}
 	if err != nil {
-		return p, cli.Failf("Error reading the phase of access control: %w", err)
+		return p, cli.Failf("Error reading the ACL enforcement phase: %w", err)
 	}
 	if p.Configured {
-		err = cli.Failf("Access control is enabled in the configuration of the servers (acl.enabled), so there is nothing to introduce. `ctl acl bootstrap` creates the first token.")
+		err = cli.Failf("ACLs are already enabled in the server configuration (acl.enabled). Run `ctl acl bootstrap` to " +
+			"create the initial management token.")
 	}
 	return p, err
 }
@@ -55,27 +56,27 @@ func newInitCommand(f *cli.Factory) *cobra.Command {
 	i := &aclRollout{f: f}
 	cmd := &cobra.Command{
 		Use:   "init [options]",
-		Short: "Introduce access control in a running cluster",
-		Long: `Introduce access control in a running cluster, without interruption. This command
+		Short: "Enable ACLs on a running cluster",
+		Long: `Enable ACLs on a running cluster without downtime. This command:
 
-  - creates the first token, which may do everything, and stores its secret in
-    a file
-  - gives each agent that it reaches the tokens it needs for its node, its
-    services and DNS
-  - makes the servers check tokens, but allow and record what they would refuse
+  - creates the initial management token and saves its SecretID to a file
+  - gives every reachable agent the tokens for its node, its services and DNS
+  - puts the servers in permissive mode, where requests that lack permissions
+    are recorded but still allowed
 
-Then create tokens for your programs. "ctl acl refused" shows which requests still
-lack rights, and "ctl acl enforce" refuses them from then on. Repeat this command
-for agents that were not reached.
+Next, create tokens for your applications. Run "ctl acl refused" to see which
+requests still lack permissions, then "ctl acl enforce" to start denying them.
+If any agents were unreachable, run this command again.
 
-Other agents than the queried one fetch their tokens from a server. If the servers
-verify certificates, an agent gets them only with a certificate for its node.
+The agent you connect to receives its tokens directly; the others fetch theirs
+from a server. If the servers verify certificates, each of those agents must
+have a certificate issued for its node.
 
-Clusters with acl.enabled in their configuration need "ctl acl bootstrap" instead.`,
+If the cluster is configured with acl.enabled, use "ctl acl bootstrap" instead.`,
 		Example: "ctl acl init\nctl acl init -token-out /root/management.token",
 		Args:    cli.NoArguments,
 	}
-	cmd.Flags().StringVar(&i.tokenFile, "token-out", "", "`FILE` for the secret of the first token; default: a file beside that of the contexts")
+	cmd.Flags().StringVar(&i.tokenFile, "token-out", "", "`FILE` to save the management token to (default: next to the contexts file)")
 	i.conn = f.ConnectServer(cmd)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error { return i.runInit(cmd.Context()) }
 	i.change = f.Change(cmd, i.conn)
@@ -90,7 +91,7 @@ func (i *aclRollout) runInit(ctx context.Context) (err error) {
 	if err != nil {
 		return err
 	}
-	if ok, err := i.change.Begin("introduce access control; nothing is refused until `ctl acl enforce`"); !ok || err != nil {
+	if ok, err := i.change.Begin("enable ACLs in permissive mode (nothing is denied until you run `ctl acl enforce`)"); !ok || err != nil {
 		return err
 	}
 	if i.client, err = i.conn.Client(); err != nil { // Begin has replaced the client
@@ -98,9 +99,9 @@ func (i *aclRollout) runInit(ctx context.Context) (err error) {
 	}
 	if phase.Phase == "off" {
 		if err := i.conn.API().SetACLPhase(ctx, "permissive"); err != nil {
-			return cli.Failf("Error starting to check tokens: %w", err)
+			return cli.Failf("Error enabling ACLs in permissive mode: %w", err)
 		}
-		if err := i.change.Printf("The servers check tokens now, and refuse nothing yet."); err != nil {
+		if err := i.change.Printf("ACLs are now in permissive mode: tokens are checked, but no requests are denied yet."); err != nil {
 			return err
 		}
 	}
@@ -113,7 +114,8 @@ func (i *aclRollout) runInit(ctx context.Context) (err error) {
 	if phase.Phase == "enforcing" {
 		return nil
 	}
-	return i.change.Printf("Next: create tokens for your programs (ctl acl token create -h). `ctl acl refused` shows requests that lack rights, `ctl acl enforce` refuses them.")
+	return i.change.Printf("Next, create tokens for your applications (see `ctl acl token create -h`). Run `ctl acl refused` " +
+		"to list requests that lack permissions, then `ctl acl enforce` to start denying them.")
 }
 
 // ensureManagementToken finds a management token or bootstraps one. The secret is saved before the token is created, so
@@ -125,12 +127,12 @@ func (i *aclRollout) ensureManagementToken(ctx context.Context) error {
 			return err
 		}
 		if contexts == "" {
-			return cli.Failf("There is no home directory for the secret of the first token: give -token-out FILE")
+			return cli.Failf("no home directory to save the management token in; specify a file with -token-out FILE")
 		}
 		// Each cluster has its own file.
 		self, err := i.client.Agent().Self()
 		if err != nil {
-			return cli.Failf("Error reading the name of the cluster, to which the file for the secret belongs: %w. Give the file with -token-out FILE", err)
+			return cli.Failf("Error reading the cluster name to choose a token file: %w. Specify a file with -token-out FILE", err)
 		}
 		cluster := ""
 		if tags, ok := self["Member"]["Tags"].(map[string]any); ok {
@@ -140,7 +142,7 @@ func (i *aclRollout) ensureManagementToken(ctx context.Context) error {
 	}
 	stored, err := os.ReadFile(i.tokenFile)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return cli.Failf("Error reading the secret of the first token: %w", err)
+		return cli.Failf("Error reading the management token file: %w", err)
 	}
 	if i.hasManagementToken(ctx) {
 		return nil
@@ -155,32 +157,33 @@ func (i *aclRollout) ensureManagementToken(ctx context.Context) error {
 	} else {
 		secret = uuid.NewString()
 		if err := os.MkdirAll(filepath.Dir(i.tokenFile), 0o700); err != nil {
-			return cli.Failf("Error creating the directory for the secret of the first token: %w", err)
+			return cli.Failf("Error creating the directory for the management token: %w", err)
 		}
 		if err := outfile.WriteBytes(i.tokenFile, []byte(secret)); err != nil {
-			return cli.Failf("Error storing the secret of the first token: %w", err)
+			return cli.Failf("Error saving the management token: %w", err)
 		}
 	}
 	if _, _, err := i.client.ACL().BootstrapWithToken(secret); err != nil {
 		switch {
 		case !strings.Contains(err.Error(), "bootstrap no longer allowed"):
-			return cli.Failf("Error creating the first token; repeat the command: %w", err)
+			return cli.Failf("Error creating the management token: %w. Run the command again", err)
 		case len(stored) > 0:
-			return cli.Failf("The token in %s is not one of this cluster. Give another file with -token-out, or repeat the command with a management token: -token-file FILE", i.tokenFile)
+			return cli.Failf("The token in %s does not belong to this cluster. Choose a different file with -token-out, or "+
+				"pass a management token with -token-file FILE", i.tokenFile)
 		}
 		_ = os.Remove(i.tokenFile) // created above, and now useless
-		return cli.Failf("The first token exists already. Repeat the command with it: -token-file FILE")
+		return cli.Failf("The initial management token already exists. Run the command again and pass that token with -token-file FILE")
 	}
 	i.conn.SetToken(secret)
 	used, err := i.saveTokenFileInCLIContext()
 	if err != nil {
 		return err
 	}
-	hint := "; use it with -token-file, or CTL_HTTP_TOKEN_FILE"
+	hint := ". To use it, pass -token-file or set CTL_HTTP_TOKEN_FILE"
 	if used != "" {
-		hint = ", which the context " + used + " uses from now on"
+		hint = ". Context " + used + " now uses this token"
 	}
-	return i.change.Record(i.tokenFile, "The first token may do everything. Its secret is in %s%s.", i.tokenFile, hint)
+	return i.change.Record(i.tokenFile, "Saved the management token, which has unrestricted access, to %s%s.", i.tokenFile, hint)
 }
 
 // managementTokenFileName returns the file name for a cluster's bootstrap token. The cluster ID comes from the agent,
@@ -249,7 +252,7 @@ func (i *aclRollout) distributeAgentTokens(ctx context.Context) error {
 	q := i.conn.QueryOptions(ctx)
 	members, err := i.client.Agent().MembersOpts(consulapi.MembersOpts{})
 	if err != nil {
-		return cli.Failf("Error reading the members: %w", err)
+		return cli.Failf("Error listing cluster members: %w", err)
 	}
 	known, err := i.tokensByDescription(q)
 	if err != nil {
@@ -280,17 +283,18 @@ func (i *aclRollout) distributeAgentTokens(ctx context.Context) error {
 		}
 		if err != nil {
 			missed++
-			err = i.change.Printf("The agent %s was not reached at %s (%v). To give it its tokens, run ctl acl init on its machine, with the first token.", m.Name, agent.Address, err)
+			err = i.change.Printf("Could not reach agent %s at %s (%v). To set its tokens, run `ctl acl init` on its host "+
+				"with the management token.", m.Name, agent.Address, err)
 		} else {
 			reached++
-			err = i.change.Record(m.Name, "The agent %s has its tokens.", m.Name)
+			err = i.change.Record(m.Name, "Set the tokens on agent %s.", m.Name)
 		}
 		if err != nil {
 			return err
 		}
 	}
 	if missed > 0 {
-		return cli.Failf("%d of %d agents were not reached, and may have no tokens yet.", missed, reached+missed)
+		return cli.Failf("%d of %d agents could not be reached and might not have tokens yet.", missed, reached+missed)
 	}
 	return nil
 }
@@ -314,7 +318,7 @@ func (i *aclRollout) ensureAgentPolicy(ctx context.Context, node string, q *cons
 	}
 	services, _, err := i.client.Catalog().NodeServiceList(node, q)
 	if err != nil {
-		return "", cli.Failf("Error reading the services of %s: %w", node, err)
+		return "", cli.Failf("Error listing the services on node %s: %w", node, err)
 	}
 	if services != nil {
 		for _, s := range services.Services {
@@ -421,12 +425,12 @@ type permissionViolation struct {
 }
 
 var violationsView = cli.View[permissionViolation]{
-	Empty: "No request lacked rights",
+	Empty: "No requests lacked permissions",
 	Columns: []cli.Column[permissionViolation]{
 		{Name: "Client", Value: func(r permissionViolation) string { return r.Client }},
 		{Name: "Token", Value: func(r permissionViolation) string { return cmp.Or(r.Accessor, "none") }},
-		{Name: "Lacks", Value: func(r permissionViolation) string { return r.Resource + ":" + r.Access }},
-		{Name: "For", Value: func(r permissionViolation) string { return strings.Join(r.Names, ",") }},
+		{Name: "Missing", Value: func(r permissionViolation) string { return r.Resource + ":" + r.Access }},
+		{Name: "Names", Value: func(r permissionViolation) string { return strings.Join(r.Names, ",") }},
 		{Name: "Requests", Value: func(r permissionViolation) string { return strconv.Itoa(r.Requests) }},
 		{Name: "Last", Value: func(r permissionViolation) string { return r.Last.Format(time.TimeOnly) }},
 		{Name: "Agent", Wide: true, Value: func(r permissionViolation) string { return r.Agent }},
@@ -436,9 +440,10 @@ var violationsView = cli.View[permissionViolation]{
 func newRefusedCommand(f *cli.Factory) *cobra.Command {
 	i := &aclRollout{f: f}
 	cmd := &cobra.Command{
-		Use: "refused [options]", Short: "Show requests that `ctl acl enforce` would refuse", Args: cli.NoArguments,
-		Long: `Show requests that "ctl acl enforce" would refuse: the address of the client, the accessor of
-its token, and the rights that it lacks. Agents record them after "ctl acl init".`,
+		Use: "refused [options]", Short: "List requests that `ctl acl enforce` would deny", Args: cli.NoArguments,
+		Long: `List the requests that "ctl acl enforce" would deny, with the client address,
+the token's AccessorID and the missing permission. Agents start recording these
+requests when you run "ctl acl init".`,
 		Example: "ctl acl refused",
 	}
 	out := f.Output(cmd)
@@ -452,20 +457,22 @@ its token, and the rights that it lacks. Agents record them after "ctl acl init"
 			return err
 		}
 		if phase.Phase == "off" {
-			return cli.Failf("Access control is off, so nothing is recorded. Begin with `ctl acl init`.")
+			return cli.Failf("ACLs are disabled, so no requests are recorded. Run `ctl acl init` first.")
 		}
 		list, unreached, err := i.collectViolations(cmd.Context())
 		if err != nil {
 			return err
 		}
 		if phase.Phase == "enforcing" {
-			fmt.Fprintln(f.Streams.Err, "Requests without the necessary rights are refused now, and not recorded. The refusal names the right and the token.")
+			fmt.Fprintln(f.Streams.Err, "ACLs are enforced, so requests that lack permissions are denied instead of recorded. "+
+				"The error returned to the client identifies the token and the missing permission.")
 		}
 		for _, name := range unreached {
-			fmt.Fprintf(f.Streams.Err, "The agent %s was not reached; it may have recorded more.\n", name)
+			fmt.Fprintf(f.Streams.Err, "Could not reach agent %s; any requests it recorded are not listed.\n", name)
 		}
 		if len(list) == 0 && len(unreached) > 0 {
-			return cli.Failf("Whether requests lacked permissions is unknown. Use a token with agent:read, or run this command on the agents that were not reached.")
+			return cli.Failf("Cannot determine whether any requests lacked permissions. Use a token with agent:read, or run " +
+				"this command on the unreachable agents.")
 		}
 		return cli.ShowDocument(out, violationsView, list, list, nil)
 	}
@@ -476,7 +483,7 @@ its token, and the rights that it lacks. Agents record them after "ctl acl init"
 func (i *aclRollout) collectViolations(ctx context.Context) (list []permissionViolation, unreached []string, err error) {
 	members, err := i.client.Agent().MembersOpts(consulapi.MembersOpts{})
 	if err != nil {
-		return nil, nil, cli.Failf("Error reading the members: %w", err)
+		return nil, nil, cli.Failf("Error listing cluster members: %w", err)
 	}
 	localNode, _ := i.client.Agent().NodeName() // on error, the local agent is reached at its member address
 	list = []permissionViolation{}
@@ -513,12 +520,13 @@ func newEnforceCommand(f *cli.Factory) *cobra.Command {
 	i := &aclRollout{f: f}
 	var undo bool
 	cmd := &cobra.Command{
-		Use: "enforce [options]", Short: "Refuse requests without the necessary rights", Args: cli.NoArguments,
-		Long: `Refuse requests without the necessary rights, after "ctl acl init". If requests lacked rights
-until now, it asks for confirmation. With -undo they are allowed and recorded again.`,
+		Use: "enforce [options]", Short: "Start denying requests that lack permissions", Args: cli.NoArguments,
+		Long: `Start denying requests that lack permissions. Run this after "ctl acl init". If
+any such requests have been recorded, the command prompts for confirmation. Use
+-undo to return to permissive mode, where they are allowed and recorded.`,
 		Example: "ctl acl enforce\nctl acl enforce -undo",
 	}
-	cmd.Flags().BoolVar(&undo, "undo", false, "allow and record such requests again")
+	cmd.Flags().BoolVar(&undo, "undo", false, "return to permissive mode: allow and record requests that lack permissions")
 	i.conn = f.ConnectServer(cmd)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) (err error) {
 		ctx := cmd.Context()
@@ -530,21 +538,24 @@ until now, it asks for confirmation. With -undo they are allowed and recorded ag
 			return err
 		}
 		if phase.Phase == "off" {
-			return cli.Failf("Access control is off. Begin with `ctl acl init`.")
+			return cli.Failf("ACLs are disabled. Run `ctl acl init` first.")
 		}
-		next, what, result := "enforcing", "refuse requests without the necessary rights", "Requests without the necessary rights are refused now. `ctl acl enforce -undo` allows them again."
+		next, what, result := "enforcing", "deny requests that lack permissions", "ACLs are now enforced: requests that lack permissions are "+
+			"denied. To revert, run `ctl acl enforce -undo`."
 		if undo {
-			next, what, result = "permissive", "allow requests without the necessary rights", "Requests without the necessary rights are allowed and recorded now."
+			next, what, result = "permissive", "allow requests that lack permissions", "ACLs are now in permissive mode: requests that lack "+
+				"permissions are allowed and recorded."
 		} else if phase.Phase == "permissive" {
 			list, unreached, err := i.collectViolations(ctx)
 			if err != nil {
 				return err
 			}
 			if len(list)+len(unreached) > 0 {
-				what += fmt.Sprintf(", which %d kinds of requests lacked (ctl acl refused)", len(list))
+				what += fmt.Sprintf(" (`ctl acl refused` lists %d so far", len(list))
 				if len(unreached) > 0 {
-					what += ", not counting those of " + strings.Join(unreached, ", ")
+					what += "; could not check " + strings.Join(unreached, ", ")
 				}
+				what += ")"
 				i.change.RequireConfirmation()
 			}
 		}
@@ -552,7 +563,7 @@ until now, it asks for confirmation. With -undo they are allowed and recorded ag
 			return err
 		}
 		if err := i.conn.API().SetACLPhase(ctx, next); err != nil {
-			return cli.Failf("Error changing the phase of access control: %w", err)
+			return cli.Failf("Error changing the ACL enforcement phase: %w", err)
 		}
 		return i.change.Printf("%s", result)
 	}

@@ -63,7 +63,7 @@ func TestViolationsAreUnknownIfNoAgentResponds(t *testing.T) {
 		}
 	}))
 	got := fmt.Sprintf("%+v", clitest.Do(t, acl.NewCommand, clitest.Run{Args: []string{"acl", "refused"}, Dial: server}))
-	if !strings.Contains(got, "is unknown") || strings.Contains(got, "No request lacked") {
+	if !strings.Contains(got, "Cannot determine") || strings.Contains(got, "No requests lacked") {
 		t.Errorf("got %s, want an unknown result", got)
 	}
 }

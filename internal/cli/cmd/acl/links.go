@@ -31,16 +31,16 @@ type aclLinks struct {
 func addLinkFlags(cmd *cobra.Command, prefix string, withRoles bool) *linkFlags {
 	g := &linkFlags{}
 	flags := cmd.Flags()
-	flags.StringArrayVar(&g.policyIDs, prefix+"policy-id", nil, "`ID` of a policy; may be repeated")
-	flags.StringArrayVar(&g.policyNames, prefix+"policy-name", nil, "`NAME` of a policy; may be repeated")
+	flags.StringArrayVar(&g.policyIDs, prefix+"policy-id", nil, "`ID` of a policy to attach; can be repeated")
+	flags.StringArrayVar(&g.policyNames, prefix+"policy-name", nil, "`NAME` of a policy to attach; can be repeated")
 	if withRoles {
-		flags.StringArrayVar(&g.roleIDs, prefix+"role-id", nil, "`ID` of a role; may be repeated")
-		flags.StringArrayVar(&g.roleNames, prefix+"role-name", nil, "`NAME` of a role; may be repeated")
+		flags.StringArrayVar(&g.roleIDs, prefix+"role-id", nil, "`ID` of a role to attach; can be repeated")
+		flags.StringArrayVar(&g.roleNames, prefix+"role-name", nil, "`NAME` of a role to attach; can be repeated")
 	}
-	flags.StringArrayVar(&g.services, prefix+"service-identity", nil, "`SERVICE[:DC,...]` whose instances the token is for; may be repeated")
-	flags.StringArrayVar(&g.nodes, prefix+"node-identity", nil, "`NODE:DC` whose agent the token is for; may be repeated")
-	flags.StringVar(&g.template, prefix+"templated-policy", "", "`NAME` of a templated policy, with its variables in -"+prefix+"var")
-	flags.StringArrayVar(&g.vars, prefix+"var", nil, "`NAME:VALUE` of a variable of the templated policy")
+	flags.StringArrayVar(&g.services, prefix+"service-identity", nil, "service identity to attach, as `SERVICE[:DC,...]`; can be repeated")
+	flags.StringArrayVar(&g.nodes, prefix+"node-identity", nil, "node identity to attach, as `NODE:DC`; can be repeated")
+	flags.StringVar(&g.template, prefix+"templated-policy", "", "`NAME` of a templated policy to attach; set its variables with -"+prefix+"var")
+	flags.StringArrayVar(&g.vars, prefix+"var", nil, "templated policy variable, as `NAME:VALUE`")
 	return g
 }
 
@@ -68,12 +68,12 @@ func (g *linkFlags) parseLinks(cmd *cobra.Command) (l aclLinks, err error) {
 	for _, text := range g.nodes {
 		name, datacenter, found := strings.Cut(text, ":")
 		if !found || datacenter == "" {
-			return l, cli.Usagef(cmd, "The node identity %q has no datacenter; write it like %s:dc1", text, name)
+			return l, cli.Usagef(cmd, "node identity %q is missing the datacenter; for example, use %s:dc1", text, name)
 		}
 		l.nodes = append(l.nodes, &api.ACLNodeIdentity{NodeName: name, Datacenter: datacenter})
 	}
 	if len(g.vars) > 0 && g.template == "" {
-		return l, cli.Usagef(cmd, "A variable needs a templated policy")
+		return l, cli.Usagef(cmd, "template variables require a templated policy")
 	}
 	if g.template != "" {
 		t := &api.ACLTemplatedPolicy{TemplateName: g.template}
@@ -94,7 +94,7 @@ func parseTemplateVariables(cmd *cobra.Command, args []string) (*api.ACLTemplate
 	for _, text := range args {
 		name, value, _ := strings.Cut(text, ":")
 		if !strings.EqualFold(name, "name") || value == "" {
-			return nil, cli.Usagef(cmd, "%q is no variable; write name:VALUE", text)
+			return nil, cli.Usagef(cmd, "invalid variable %q; expected name:VALUE", text)
 		}
 		v.Name = value
 	}

@@ -13,17 +13,17 @@ import (
 // NewLoginCommand returns `ctl login`.
 func NewLoginCommand(f *cli.Factory) *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "login [options]", Short: "Get a token for a bearer token of another system", Args: cli.NoArguments,
-		Long: `Log in with an auth method, for example with the token of a service account of Kubernetes or
-of a CI job, and write the secret of the new token to a file.`,
+		Use: "login [options]", Short: "Log in with an auth method", Args: cli.NoArguments,
+		Long: `Exchange a bearer token, such as a Kubernetes service account token or a CI
+job's JWT, for an ACL token. The new token's SecretID is written to a file.`,
 		Example: "ctl login -method ci -bearer-token-file job.jwt -token-sink-file ctl.token\nctl kv get -token-file ctl.token config/web",
 	}
 	flags := cmd.Flags()
 	method := flags.String("method", "", "`NAME` of the auth method")
-	_ = flags.String("type", "", "type of the auth method; not necessary")
-	bearer := flags.String("bearer-token-file", "", "`FILE` with the token of the other system")
-	sink := flags.String("token-sink-file", "", "`FILE` for the secret of the new token")
-	meta := flags.StringToString("meta", nil, "`NAME=VALUE` to show in the description of the token; may be repeated")
+	_ = flags.String("type", "", "auth method type (optional)")
+	bearer := flags.String("bearer-token-file", "", "`FILE` that contains the bearer token")
+	sink := flags.String("token-sink-file", "", "`FILE` to write the new token's SecretID to")
+	meta := flags.StringToString("meta", nil, "metadata to add to the token description, as `NAME=VALUE`; can be repeated")
 	conn := f.ConnectServer(cmd)
 	var change *cli.Change
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
@@ -63,7 +63,7 @@ of a CI job, and write the secret of the new token to a file.`,
 // NewLogoutCommand returns `ctl logout`.
 func NewLogoutCommand(f *cli.Factory) *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "logout [options]", Short: "Delete a token that a login created", Args: cli.NoArguments,
+		Use: "logout [options]", Short: "Delete a token created by ctl login", Args: cli.NoArguments,
 		Example: "ctl logout -token-file ctl.token",
 	}
 	conn := f.ConnectServer(cmd)
@@ -73,7 +73,7 @@ func NewLogoutCommand(f *cli.Factory) *cobra.Command {
 		if err != nil {
 			return err
 		}
-		if ok, err := change.Begin("delete the token of this command"); !ok || err != nil {
+		if ok, err := change.Begin("delete the current token"); !ok || err != nil {
 			return err
 		}
 		if _, err := client.ACL().Logout(conn.WriteOptions(cmd.Context())); err != nil {

@@ -50,33 +50,34 @@ func printPolicy(w io.Writer, p *api.ACLPolicy, showMeta bool) {
 func newPolicyWriteCommand(f *cli.Factory, update bool) *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "create [options]", Short: "Create a policy", Args: cli.NoArguments,
-		Long: `Create a policy. The rules are HCL or JSON; @FILE reads them from a file, and - from
-standard input. Mistakes are refused with their line.`,
+		Long: `Create a policy. Write the rules in HCL or JSON, and pass them inline, as @FILE,
+or as - for stdin. Invalid rules are rejected with the line number of the error.`,
 		Example: `ctl acl policy create -name deploy -rules @deploy.hcl
 ctl acl policy create -name nodes -rules 'node_prefix "" { policy = "read" }'`,
 	}
 	flags := cmd.Flags()
 	var id, name, newName string
 	if update {
-		cmd.Use, cmd.Short = "update [options]", "Change a policy"
-		cmd.Long = `Change a policy. What is not given stays as it is, except with -no-merge.`
+		cmd.Use, cmd.Short = "update [options]", "Update a policy"
+		cmd.Long = `Update a policy. Fields that you omit keep their current values, unless you pass
+-no-merge.`
 		cmd.Example = "ctl acl policy update -name deploy -rules @deploy.hcl"
-		flags.StringVar(&id, "id", "", "`ID` of the policy, or an unambiguous beginning of it")
+		flags.StringVar(&id, "id", "", "`ID` of the policy, or a unique ID prefix")
 	}
-	flags.StringVar(&name, "name", "", "`NAME` of the policy; with -id its new name")
-	description := flags.String("description", "", "`TEXT` for lists")
-	rules := flags.String("rules", "", "`RULES`, @FILE or -")
-	datacenters := flags.StringArray("valid-datacenter", nil, "`DATACENTER` in which the policy has effect; may be repeated")
+	flags.StringVar(&name, "name", "", "`NAME` of the policy; with -id, the new name")
+	description := flags.String("description", "", "`DESCRIPTION` of the policy")
+	rules := flags.String("rules", "", "policy `RULES`, @FILE, or - for stdin")
+	datacenters := flags.StringArray("valid-datacenter", nil, "`DATACENTER` in which the policy applies; can be repeated")
 	noMerge := new(bool)
 	if update {
-		noMerge = flags.Bool("no-merge", false, "remove what is not given")
+		noMerge = flags.Bool("no-merge", false, "clear omitted fields instead of keeping their current values")
 	}
 	meta, conn := addMetaFlag(cmd), f.ConnectServer(cmd)
 	var change *cli.Change
 	var out *cli.Output
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		if !update && name == "" {
-			return cli.Usagef(cmd, "Missing require '-name' flag")
+			return cli.Usagef(cmd, "Missing required '-name' flag")
 		}
 		client, err := conn.Client()
 		if err != nil {

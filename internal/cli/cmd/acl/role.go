@@ -43,17 +43,18 @@ func newRoleWriteCommand(f *cli.Factory, update bool) *cobra.Command {
 	flags := cmd.Flags()
 	var id string
 	if update {
-		cmd.Use, cmd.Short = "update [options]", "Change a role"
-		cmd.Long = `Change a role. Links that are given are added, unless -no-merge is given: then they replace
-all links, and the description is removed if it is not given.`
+		cmd.Use, cmd.Short = "update [options]", "Update a role"
+		cmd.Long = `Update a role. The policies and identities that you specify are added to the
+existing ones. With -no-merge, they replace the existing ones, and the
+description is cleared unless you specify it.`
 		cmd.Example = "ctl acl role update -name ops -policy-name restart"
-		flags.StringVar(&id, "id", "", "`ID` of the role, or an unambiguous beginning of it")
+		flags.StringVar(&id, "id", "", "`ID` of the role, or a unique ID prefix")
 	}
-	name := flags.String("name", "", "`NAME` of the role; with -id its new name")
-	description := flags.String("description", "", "`TEXT` for lists")
+	name := flags.String("name", "", "`NAME` of the role; with -id, the new name")
+	description := flags.String("description", "", "`DESCRIPTION` of the role")
 	noMerge := new(bool)
 	if update {
-		noMerge = flags.Bool("no-merge", false, "remove what is not given")
+		noMerge = flags.Bool("no-merge", false, "clear omitted fields instead of keeping their current values")
 	}
 	g := addLinkFlags(cmd, "", false)
 	meta, conn := addMetaFlag(cmd), f.ConnectServer(cmd)
@@ -65,7 +66,7 @@ all links, and the description is removed if it is not given.`
 			return err
 		}
 		if !update && *name == "" {
-			return cli.Usagef(cmd, "Missing require '-name' flag")
+			return cli.Usagef(cmd, "Missing required '-name' flag")
 		}
 		client, err := conn.Client()
 		if err != nil {

@@ -77,11 +77,11 @@ func newTokenCreateCommand(f *cli.Factory) *cobra.Command {
 	}
 	var t api.ACLToken
 	flags := cmd.Flags()
-	flags.StringVar(&t.AccessorID, "accessor", "", "`UUID` by which the token is named; random if empty")
-	flags.StringVar(&t.SecretID, "secret", "", "`UUID` that proves who sends a request; random if empty")
-	flags.StringVar(&t.Description, "description", "", "`TEXT` for lists")
-	flags.BoolVar(&t.Local, "local", false, "valid only in this datacenter")
-	flags.DurationVar(&t.ExpirationTTL, "expires-ttl", 0, "`TIME` after which the token is not valid any more; 0 is no limit")
+	flags.StringVar(&t.AccessorID, "accessor", "", "AccessorID of the token, as a `UUID` (default: random)")
+	flags.StringVar(&t.SecretID, "secret", "", "SecretID of the token, as a `UUID` (default: random)")
+	flags.StringVar(&t.Description, "description", "", "`DESCRIPTION` of the token")
+	flags.BoolVar(&t.Local, "local", false, "create a local token, valid only in this datacenter")
+	flags.DurationVar(&t.ExpirationTTL, "expires-ttl", 0, "`DURATION` after which the token expires; 0 means never")
 	g := addLinkFlags(cmd, "", true)
 	meta, conn := addMetaFlag(cmd), f.ConnectServer(cmd)
 	var change *cli.Change
@@ -115,13 +115,13 @@ func newTokenCreateCommand(f *cli.Factory) *cobra.Command {
 
 func newTokenUpdateCommand(f *cli.Factory) *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "update [options]", Short: "Change a token", Args: cli.NoArguments,
-		Long: `Change a token. Links that are given replace those of the same type, and those with
-"append" are added.`,
+		Use: "update [options]", Short: "Update a token", Args: cli.NoArguments,
+		Long: `Update a token. The policies, roles or identities that you specify replace the
+existing ones of the same type. To add to them instead, use the -append-* flags.`,
 		Example: "ctl acl token update -accessor-id 4b7c9a1e -append-policy-name deploy",
 	}
 	selected := tokens.addSelectorFlags(cmd)
-	description := cmd.Flags().String("description", "", "new `TEXT` for lists")
+	description := cmd.Flags().String("description", "", "new `DESCRIPTION` of the token")
 	replace, add := addLinkFlags(cmd, "", true), addLinkFlags(cmd, "append-", true)
 	meta, conn := addMetaFlag(cmd), f.ConnectServer(cmd)
 	var change *cli.Change
@@ -143,7 +143,7 @@ func newTokenUpdateCommand(f *cli.Factory) *cobra.Command {
 		if err != nil {
 			return err
 		}
-		if ok, err := change.Begin("change a token"); !ok || err != nil {
+		if ok, err := change.Begin("update a token"); !ok || err != nil {
 			return err
 		}
 		if cmd.Flags().Changed("description") {
@@ -173,11 +173,11 @@ func mergeLinks[T any](old, replacements, additions []T) []T {
 
 func newTokenCloneCommand(f *cli.Factory) *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "clone [options]", Short: "Create a token with the rights of another one", Args: cli.NoArguments,
+		Use: "clone [options]", Short: "Create a token with the same permissions as another", Args: cli.NoArguments,
 		Example: "ctl acl token clone -accessor-id 4b7c9a1e -description 'second web server'",
 	}
 	selected := tokens.addSelectorFlags(cmd)
-	description := cmd.Flags().String("description", "", "`TEXT` for lists")
+	description := cmd.Flags().String("description", "", "`DESCRIPTION` of the new token")
 	meta, conn := addMetaFlag(cmd), f.ConnectServer(cmd)
 	var change *cli.Change
 	var out *cli.Output
@@ -206,12 +206,12 @@ func newTokenCloneCommand(f *cli.Factory) *cobra.Command {
 
 func newTokenReadCommand(f *cli.Factory) *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "read [options]", Short: "Show one token", Args: cli.NoArguments,
+		Use: "read [options]", Short: "Show the details of a token", Args: cli.NoArguments,
 		Example: "ctl acl token read -self\nctl acl token read -accessor-id 4b7c9a1e -expanded",
 	}
 	selected := tokens.addSelectorFlags(cmd)
-	self := cmd.Flags().Bool("self", false, "show the token of this command")
-	expanded := cmd.Flags().Bool("expanded", false, "also show the rules of all its policies")
+	self := cmd.Flags().Bool("self", false, "show the token used to run this command")
+	expanded := cmd.Flags().Bool("expanded", false, "include the rules of all the token's policies")
 	meta, out, conn := addMetaFlag(cmd), f.Output(cmd), f.ConnectServer(cmd)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		client, err := conn.Client()
@@ -236,7 +236,7 @@ func newTokenReadCommand(f *cli.Factory) *cobra.Command {
 		}
 		return cli.ShowDocument(out, tokens.tableView(), e, []*api.ACLToken{&e.ACLToken}, func(w io.Writer) error {
 			printToken(w, &e.ACLToken, *meta)
-			fmt.Fprintf(w, "\nDefault policy of the agent: %s\n", e.AgentACLDefaultPolicy)
+			fmt.Fprintf(w, "\nAgent default policy: %s\n", e.AgentACLDefaultPolicy)
 			for _, p := range e.ExpandedPolicies {
 				fmt.Fprintln(w)
 				printPolicy(w, &p, *meta)

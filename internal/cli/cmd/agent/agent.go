@@ -39,16 +39,18 @@ func NewCommand(f *cli.Factory) *cobra.Command {
 	o := &options{f: f}
 	cmd := &cobra.Command{
 		Use:   "agent [options]",
-		Short: "Run an agent: a server or a client of a cluster",
-		Long: `Run an agent in the foreground until it receives a signal to stop. A server stores the
-state of the cluster together with the other servers; a client forwards requests to
-them. Both are configured by files (JSON or HCL) and flags; flags override files.`,
-		Example: `ctl agent -dev                                # one server, in memory
-ctl agent -config-dir /etc/ctl.d              # with these files
-ctl agent -retry-join 10.0.0.1                # a client of that server`,
+		Short: "Run a server or client agent",
+		Long: `Run an agent in the foreground until it is stopped by a signal. Servers store
+and replicate the cluster state; client agents forward requests to the servers.
+
+Configure the agent with JSON or HCL files and with flags. Flags take precedence
+over files.`,
+		Example: `ctl agent -dev                                # single in-memory server
+ctl agent -config-dir /etc/ctl.d              # load configuration files
+ctl agent -retry-join 10.0.0.1                # join a cluster as a client`,
 		Args: func(cmd *cobra.Command, args []string) error {
 			if len(args) > 0 {
-				return cli.Usagef(cmd, "Unexpected argument %q: agent takes only options", args[0])
+				return cli.Usagef(cmd, "Unexpected argument %q: agent accepts only flags", args[0])
 			}
 			return nil
 		},
@@ -71,7 +73,7 @@ func (o *options) loadConfig() (*config.Runtime, []config.Warning, error) {
 func (o *options) runAgent(ctx context.Context) (err error) {
 	rt, warnings, err := o.loadConfig()
 	if err != nil {
-		return fmt.Errorf("the agent cannot start with this configuration: %w", err)
+		return fmt.Errorf("cannot start the agent with this configuration: %w", err)
 	}
 	if !rt.LogJSON {
 		printBanner(o.f.Streams.Out, rt, o.f.Build)
@@ -82,7 +84,7 @@ func (o *options) runAgent(ctx context.Context) (err error) {
 		Syslog: rt.EnableSyslog, SyslogFacility: rt.SyslogFacility, Console: o.f.Streams.Out,
 	})
 	if err != nil {
-		return fmt.Errorf("set up the log: %w", err)
+		return fmt.Errorf("set up logging: %w", err)
 	}
 	defer func() { err = errors.Join(err, logs.Close()) }()
 	for _, w := range warnings {
@@ -97,7 +99,7 @@ func (o *options) runAgent(ctx context.Context) (err error) {
 	for {
 		a, err := agent.New(agent.Config{Runtime: rt, Logs: logs, Load: o.loadConfig, Join: join, Notify: newSystemdNotifier(logs)})
 		if err != nil {
-			logs.Logger().Error("the agent cannot start", logging.KeyError, err)
+			logs.Logger().Error("failed to start agent", logging.KeyError, err)
 			return err
 		}
 		err = o.superviseAgent(ctx, a, rt, logs, signals)
@@ -129,7 +131,7 @@ func (o *options) superviseAgent(ctx context.Context, a *agent.Agent, rt *config
 	log := logs.Logger()
 	reload := func() {
 		if _, err := a.Reload(ctx); err != nil {
-			log.Error("configuration not reloaded; the previous one stays active", logging.KeyError, err)
+			log.Error("failed to reload configuration, keeping the previous configuration", logging.KeyError, err)
 		}
 	}
 	var (
@@ -145,12 +147,12 @@ func (o *options) superviseAgent(ctx context.Context, a *agent.Agent, rt *config
 		select {
 		case <-poll:
 			if watcher.shouldReload(o.flags.Fingerprint(hclfile.OS{}), o.flags.LoadedFingerprint()) {
-				log.Info("configuration files have changed")
+				log.Info("configuration files changed")
 				reload()
 			}
 		case err := <-exited:
 			if _, restarting := errors.AsType[*agent.RestartError](err); err != nil && !restarting {
-				log.Error("the agent failed", logging.KeyError, err)
+				log.Error("agent failed", logging.KeyError, err)
 			}
 			return err
 		case sig := <-signals:
@@ -158,7 +160,7 @@ func (o *options) superviseAgent(ctx context.Context, a *agent.Agent, rt *config
 				reload()
 				continue
 			}
-			log.Info("caught a signal", "signal", sig)
+			log.Info("caught signal", "signal", sig)
 			return shutdownOnSignal(a, rt, logs, sig, signals, exited)
 		}
 	}
@@ -174,7 +176,7 @@ func shutdownOnSignal(a *agent.Agent, rt *config.Runtime, logs *logging.Logs, si
 	}
 	leaveDone := make(chan error, 1)
 	if leave {
-		log.Info("leaving the cluster gracefully; a second signal ends the agent immediately")
+		log.Info("leaving the cluster gracefully; send a second signal to exit immediately")
 		go func() {
 			ctx, cancel := context.WithTimeout(context.Background(), leaveTimeout)
 			defer cancel()
@@ -188,7 +190,7 @@ func shutdownOnSignal(a *agent.Agent, rt *config.Runtime, logs *logging.Logs, si
 		select {
 		case err := <-leaveDone:
 			if err != nil {
-				log.Warn("the agent did not leave cleanly", logging.KeyError, err)
+				log.Warn("failed to leave the cluster gracefully", logging.KeyError, err)
 			}
 			a.Stop()
 		case err := <-exited:
@@ -200,8 +202,8 @@ func shutdownOnSignal(a *agent.Agent, rt *config.Runtime, logs *logging.Logs, si
 			if sig == syscall.SIGHUP {
 				continue
 			}
-			log.Warn("received a second signal: ending immediately", "signal", sig)
-			return errors.New("ended by a second signal before shutdown was complete")
+			log.Warn("caught second signal, exiting immediately", "signal", sig)
+			return errors.New("shutdown was interrupted by a second signal")
 		}
 	}
 }
@@ -211,7 +213,7 @@ func shutdownOnSignal(a *agent.Agent, rt *config.Runtime, logs *logging.Logs, si
 func newSystemdNotifier(logs *logging.Logs) func(string) {
 	return func(state string) {
 		if _, err := daemon.SdNotify(false, state); err != nil {
-			logs.Logger().Warn("could not report state to the service manager", "state", state, logging.KeyError, err)
+			logs.Logger().Warn("failed to notify the service manager", "state", state, logging.KeyError, err)
 		}
 	}
 }

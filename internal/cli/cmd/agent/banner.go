@@ -36,11 +36,11 @@ func printBanner(w io.Writer, rt *config.Runtime, b buildinfo.Info) {
 	line("Cluster Addr", "%s (LAN: %d, WAN: %s)", net.IP(rt.SerfLAN.Advertise.Addr().AsSlice()), rt.SerfLAN.Advertise.Port(), wan)
 	line("Gossip Encryption", "%v", agent.EncryptsGossip(rt))
 	rpc := rt.TLS.InternalRPC
-	line("TLS", "incoming %s, outgoing %s, servers by name: %v", describeTLSMode(rpc.VerifyIncoming, rpc.CertFile != ""), describeTLSMode(rpc.VerifyOutgoing || rpc.VerifyServerHostname, false), rpc.VerifyServerHostname)
+	line("TLS", "incoming %s, outgoing %s, verify server hostname: %v", describeTLSMode(rpc.VerifyIncoming, rpc.CertFile != ""), describeTLSMode(rpc.VerifyOutgoing || rpc.VerifyServerHostname, false), rpc.VerifyServerHostname)
 	line("Auto-Encrypt-TLS", "%v", rt.AutoEncrypt.TLS || rt.AutoEncrypt.AllowTLS)
 	line("ACL Enabled", "%v", rt.ACL.Enabled)
 	if rt.DevMode {
-		line("Data", "in memory; lost when the agent stops")
+		line("Data", "in memory (lost when the agent stops)")
 	} else {
 		line("Data", "%s", rt.DataDir)
 	}
@@ -66,7 +66,7 @@ func formatDevHint(program, address string) string {
 		option = " -http-addr=" + shellquote.Quote(address)
 	}
 	return fmt.Sprintf(`
-==> The agent is ready. Try these commands in another terminal; Ctrl-C here stops the agent:
+==> The agent is ready. Press Ctrl-C to stop it. In another terminal, try:
 
     %[1]s members%[2]s
     %[1]s dash%[2]s

@@ -27,15 +27,15 @@ type desiredStateOptions struct {
 }
 
 func (s *desiredStateOptions) addFlags(cmd *cobra.Command, pruneUsage string) {
-	cmd.Flags().StringArrayVarP(&s.files, "filename", "f", nil, "`FILE` or directory with documents, or -; may be repeated")
-	cmd.Flags().StringVarP(&s.label, "label", "l", "", "`NAME` of the set to which the documents belong")
+	cmd.Flags().StringArrayVarP(&s.files, "filename", "f", nil, "`FILE` or directory to read documents from, or - for stdin; can be repeated")
+	cmd.Flags().StringVarP(&s.label, "label", "l", "", "`LABEL` that identifies this set of documents")
 	cmd.Flags().BoolVar(&s.prune, "prune", false, pruneUsage)
-	cmd.Flags().BoolVar(&s.pruneAll, "prune-all", false, "permit --prune if the files contain nothing that was applied with the label")
-	cmd.Flags().BoolP("recursive", "R", true, "has no effect: directories are always read with those below them")
+	cmd.Flags().BoolVar(&s.pruneAll, "prune-all", false, "allow --prune to delete every object that was applied with the label")
+	cmd.Flags().BoolP("recursive", "R", true, "ignored; directories are always read recursively")
 	cmd.Flags().Lookup("recursive").Hidden = true // accepted for kubectl users
 	cmd.Args = func(cmd *cobra.Command, args []string) error {
 		if len(args) > 0 {
-			return cli.Usagef(cmd, "Give each file or directory with its own -f: -f %s", args[0])
+			return cli.Usagef(cmd, "each file or directory requires its own -f flag: -f %s", args[0])
 		}
 		return nil
 	}
@@ -44,7 +44,7 @@ func (s *desiredStateOptions) addFlags(cmd *cobra.Command, pruneUsage string) {
 func (s *desiredStateOptions) validateFlags(cmd *cobra.Command) error {
 	switch {
 	case len(s.files) == 0:
-		return cli.Usagef(cmd, "Give the files with -f: a file, a directory or -")
+		return cli.Usagef(cmd, "missing -f; specify a file, a directory, or - for stdin")
 	case s.prune && s.label == "":
 		return cli.Usagef(cmd, "-prune requires -label: only objects that were applied with this label are deleted")
 	case s.label != "":
@@ -69,22 +69,22 @@ func (s *desiredStateOptions) planChanges(ctx context.Context, want []manifest.D
 	if s.prune {
 		own, shared, err := manifest.ListLabeled(ctx, s.conn, s.label)
 		if err != nil {
-			return nil, cli.Failf("Error reading what was applied with the label %s: %w", s.label, err)
+			return nil, cli.Failf("Error listing the objects applied with label %s: %w", s.label, err)
 		}
 		own, labeled := manifest.Subtract(own, want), slices.Concat(own, shared)
 		s.obsolete = manifest.Subtract(labeled, want)
 		if len(own) > 0 && len(s.obsolete) == len(labeled) && !s.pruneAll {
-			return nil, cli.FailKindf(failure.Invalid, "The files contain nothing that was applied with the label %s, so --prune would delete all of it: %s. "+
-				"Nothing was changed. Check the label and the files, or give --prune-all.", s.label, cli.Pluralize(len(own), "object", "objects"))
+			return nil, cli.FailKindf(failure.Invalid, "None of the objects applied with label %s are in the files, so "+
+				"--prune would delete all of them (%s). Nothing was changed. Check the label and the files, or pass --prune-all.", s.label, cli.Pluralize(len(own), "object", "objects"))
 		}
 		read = slices.Concat(want, own)
 		for _, d := range manifest.Subtract(shared, want) {
-			fmt.Fprintf(s.f.Streams.Err, "Not deleting %s %s: it also has another label. `ctl kv get -recurse %s` lists the labels.\n", d.Kind, d.Name, manifest.RecordPrefix)
+			fmt.Fprintf(s.f.Streams.Err, "Not deleting %s %s: it also has another label. Run `ctl kv get -recurse %s` to list the labels.\n", d.Kind, d.Name, manifest.RecordPrefix)
 		}
 	}
 	have, err := manifest.Read(ctx, s.conn, read)
 	if err != nil {
-		return nil, cli.Failf("Error reading the state of the cluster: %w", err)
+		return nil, cli.Failf("Error reading the cluster state: %w", err)
 	}
 	return manifest.Plan(want, have), nil
 }
@@ -101,19 +101,21 @@ func NewCommand(f *cli.Factory) *cobra.Command {
 	o := &applyOptions{desiredStateOptions: desiredStateOptions{f: f}}
 	cmd := &cobra.Command{
 		Use:   "apply [options] -f FILE",
-		Short: "Make the cluster as files describe it",
-		Long: `Create and update keys, configuration entries, intentions, policies, roles, auth methods,
-prepared queries and external nodes as files describe them. ctl export writes such files,
-and ctl diff shows what apply would change. A file is YAML or JSON with any number of
-documents, each with a kind, a name and a spec; a directory stands for all its files.
+		Short: "Apply configuration from YAML or JSON files",
+		Long: `Create or update KV keys, config entries, intentions, policies, roles, auth
+methods, prepared queries and external nodes from YAML or JSON files. A file can
+hold any number of documents, each with a kind, a name and a spec. If you pass a
+directory, all the files in it are read. Use "ctl export" to generate these
+files and "ctl diff" to preview the changes.
 
-Objects that the files do not mention stay as they are. With --label, apply records what it
-has applied; with --prune it then deletes what was applied with the same label and is no
-longer in the files, after a confirmation.
+Objects that are not in the files are left unchanged. With --label, the command
+records which objects it applied. Add --prune to delete objects that were
+applied with the same label but are no longer in the files. You are prompted
+before anything is deleted.
 
-Each object is changed only if it is still as it was read. If another client has changed it,
-it is not overwritten, and the command exits 14; run it again. If an object is refused, the
-others are applied all the same.`,
+If another client modifies an object while the command is running, the object is
+not overwritten and the exit code is 14; run the command again. If one object is
+rejected, the others are still applied.`,
 		Example: `ctl apply -f cluster/
 ctl apply -dry-run -f cluster/
 ctl apply -f shop/ -label shop -prune
@@ -126,8 +128,8 @@ ctl apply -print-schema > ctl.schema.json`,
 			return o.runApply(cmd)
 		},
 	}
-	o.addFlags(cmd, "delete what was applied with the label and is no longer in the files")
-	cmd.Flags().BoolVar(&o.printSchema, "print-schema", false, "print the JSON Schema of documents, for editors, and exit")
+	o.addFlags(cmd, "delete objects that were applied with the label but are no longer in the files")
+	cmd.Flags().BoolVar(&o.printSchema, "print-schema", false, "print the JSON Schema for documents (for use in editors) and exit")
 	o.conn = f.ConnectServer(cmd)
 	o.change = f.Change(cmd, o.conn)
 	o.change.LimitOutput(cmd)
@@ -179,7 +181,7 @@ func (o *applyOptions) runApply(cmd *cobra.Command) error {
 		return o.change.Printf("Nothing to change: the files contain no documents")
 	}
 	if err == nil && len(changes) == 0 {
-		return o.change.Printf("Nothing to change: %s", cli.Pluralize(len(want), "object is", "objects are")+" as the files describe")
+		return o.change.Printf("Nothing to change: %s", cli.Pluralize(len(want), "object is", "objects are")+" up to date")
 	}
 	return err
 }
@@ -187,7 +189,7 @@ func (o *applyOptions) runApply(cmd *cobra.Command) error {
 func (o *applyOptions) updateLabelRecord(ctx context.Context, added, removed []manifest.Document) ([]manifest.Document, error) {
 	unlabeled, err := manifest.Relabel(ctx, o.conn, o.label, added, removed)
 	if err != nil {
-		return nil, cli.Failf("Error recording what is applied with the label %s, in the key %s%s: %w", o.label, manifest.RecordPrefix, o.label, err)
+		return nil, cli.Failf("Error recording the objects for label %s in KV key %s%s: %w", o.label, manifest.RecordPrefix, o.label, err)
 	}
 	return unlabeled, nil
 }
@@ -226,7 +228,7 @@ func (o *applyOptions) applyChanges(cmd *cobra.Command, changes []manifest.Chang
 		}
 	})
 	if applyErr != nil {
-		return nil, cli.Failf("%w. Before that, %d of %d changes were made; run the same command again to continue", applyErr, done, len(changes))
+		return nil, cli.Failf("%w. Stopped after %d of %d changes; run the same command again to continue", applyErr, done, len(changes))
 	}
 	if len(failures) == 0 {
 		return &failed, outputErr

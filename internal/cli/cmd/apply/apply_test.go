@@ -43,7 +43,7 @@ func TestApply(t *testing.T) {
 				"PUT /v1/kv/b?cas=0&flags=0": {Body: "true"},
 			},
 			Out: "Created key b\n",
-			Err: "standard input:1: Error applying key a: key a was changed by another client in the meantime, and was not overwritten\n",
+			Err: "stdin:1: Error applying key a: key a was modified concurrently by another client and was not overwritten\n",
 		},
 		{
 			Name: "another client has written the same value", Args: "apply -f -", In: a,
@@ -54,7 +54,7 @@ func TestApply(t *testing.T) {
 			Name: "an unknown protocol", Args: "apply -f -", In: `{"kind":"service-defaults","name":"web","spec":{"Protocol":"htp"}}`,
 			Responses: responses{"GET /v1/config/service-defaults": {Body: "[]"}, "PUT /v1/config?cas=0": {Body: "true"}},
 			Out:       "Created service-defaults web\n",
-			Err:       "Warning: standard input:1: protocol \"htp\" is unknown; valid values: tcp, http, http2, grpc\n",
+			Err:       "Warning: stdin:1: unknown protocol \"htp\"; valid values: tcp, http, http2, grpc\n",
 		},
 		{
 			Name: "an existing key", Args: "apply -f -", In: a,
@@ -63,7 +63,7 @@ func TestApply(t *testing.T) {
 		},
 		{
 			Name: "nothing to change", Args: "apply -f -", In: a, Responses: responses{"GET /v1/kv/a": {Body: keyWithValue1}},
-			Out: "Nothing to change: 1 object is as the files describe\n", WantRequests: []string{"GET /v1/kv/a"},
+			Out: "Nothing to change: 1 object is up to date\n", WantRequests: []string{"GET /v1/kv/a"},
 		},
 		{
 			Name: "an object that needs a later one is tried again", Args: "apply -f -", In: `{"kind":"role","name":"r"}{"kind":"policy","name":"p"}`,
@@ -81,12 +81,12 @@ func TestApply(t *testing.T) {
 		{
 			Name: "an agent that responds with another object", Args: "apply -f - -yes", In: a, Code: 13,
 			Responses:    responses{"GET /v1/kv/a": {Body: `[{"Key":"other","ModifyIndex":7}]`}},
-			Err:          "standard input:1: Error applying key a: ", // other is not deleted
+			Err:          "stdin:1: Error applying key a: ", // other is not deleted
 			WantRequests: []string{"GET /v1/kv/a", "PUT /v1/kv/a?cas=0&flags=0"},
 		},
 		{
 			Name: "a file in an argument without -f", Args: "apply -f a.yaml b.yaml", Code: 1,
-			Err: "Give each file or directory with its own -f: -f b.yaml\n",
+			Err: "each file or directory requires its own -f flag: -f b.yaml\n",
 		},
 		{
 			Name: "pruning deletes only what was applied with the label, and with no other", Args: "apply -R -f - -l x -prune -yes", In: a,
@@ -106,13 +106,13 @@ func TestApply(t *testing.T) {
 			Responses: responses{"GET /v1/kv/ctl/apply/?recurse=": {
 				Body: labelRecordsResponse(map[string]string{"x": "a b"}).Body, Header: http.Header{"X-Consul-Results-Filtered-By-Acls": {"true"}},
 			}},
-			Err:          "Error reading what was applied with the label x: the token may not read which objects have other labels",
+			Err:          "Error listing the objects applied with label x: cannot check whether objects have other labels",
 			WantRequests: []string{"GET /v1/kv/ctl/apply/?recurse="},
 		},
 		{
 			Name: "files with nothing of the label", Args: "apply -f - -l x -prune -yes", In: "# comment", Code: 1,
 			Responses:    responses{"GET /v1/kv/ctl/apply/?recurse=": labelRecordsResponse(map[string]string{"x": "a b"})},
-			Err:          "The files contain nothing that was applied with the label x, so --prune would delete all of it: 2 objects. Nothing was changed.",
+			Err:          "None of the objects applied with label x are in the files, so --prune would delete all of them (2 objects). Nothing was changed.",
 			WantRequests: []string{"GET /v1/kv/ctl/apply/?recurse="},
 		},
 		{
@@ -132,7 +132,7 @@ func TestApply(t *testing.T) {
 			"GET /v1/kv/ctl/apply/?recurse=": labelRecordsResponse(map[string]string{"x": "a b"}),
 		}, Err: "To delete 1 object (key b), at http://"},
 		{Name: "an invalid label", Args: "apply -f - -label a/b", Code: 1, Err: `-label: invalid label "a/b": use letters, digits, hyphens, underscores and dots`},
-		{Name: "no files", Args: "apply", Code: 1, Err: "Give the files with -f"},
+		{Name: "no files", Args: "apply", Code: 1, Err: "missing -f; "},
 	})
 }
 
@@ -162,17 +162,17 @@ func TestDiffExitCodes(t *testing.T) {
 	t.Parallel()
 	const a = `{"kind":"key","name":"a","spec":{"Value":"1"}}`
 	clitest.Check(t, NewDiffCommand, []clitest.Case{
-		{Name: "equal", Args: "diff -f -", In: a, Responses: responses{"GET /v1/kv/a": {Body: keyWithValue1}}, Out: "No difference.\n"},
-		{Name: "different", Args: "diff -f -", In: a, Responses: responses{"GET /v1/kv/a": {Body: keyWithValue2}}, Code: 1, Out: "~ key a (standard input:1)\n    -Value: \"2\"\n    +Value: \"1\"\n"},
-		{Name: "invalid", Args: "diff -f -", In: `{"kind":"key"}`, Code: 2, Err: "standard input:1: name is missing"},
+		{Name: "equal", Args: "diff -f -", In: a, Responses: responses{"GET /v1/kv/a": {Body: keyWithValue1}}, Out: "No differences.\n"},
+		{Name: "different", Args: "diff -f -", In: a, Responses: responses{"GET /v1/kv/a": {Body: keyWithValue2}}, Code: 1, Out: "~ key a (stdin:1)\n    -Value: \"2\"\n    +Value: \"1\"\n"},
+		{Name: "invalid", Args: "diff -f -", In: `{"kind":"key"}`, Code: 2, Err: "stdin:1: name is missing"},
 		{Name: "an unknown flag", Args: "diff -g x", Code: 2, Err: "unknown shorthand flag"},
-		{Name: "an error of the agent", Args: "diff -f -", In: a, Code: 2, Responses: responses{"GET /v1/kv/a": {Status: 500, Body: "broken"}}, Err: "Error reading the state of the cluster"},
+		{Name: "an error of the agent", Args: "diff -f -", In: a, Code: 2, Responses: responses{"GET /v1/kv/a": {Status: 500, Body: "broken"}}, Err: "Error reading the cluster state"},
 		{
 			Name: "a secret", Args: "diff -f -", In: `{"kind":"prepared-query","name":"q","spec":{"Token":"new\"","Service":{"Service":"web"}}}`, Code: 1,
 			Responses: responses{"GET /v1/query": {Body: `[{"ID":"1","Name":"q","Token":"old","Service":{"Service":"web"}}]`}},
-			Out:       "~ prepared-query q (standard input:1)\n    -Token: (hidden)\n    +Token: (hidden, differs)\n     Service:\n       Service: web\n",
+			Out:       "~ prepared-query q (stdin:1)\n    -Token: (hidden)\n    +Token: (hidden, differs)\n     Service:\n       Service: web\n",
 		},
-		{Name: "refused", Args: "diff -f -", In: a, Code: 12, Responses: responses{"GET /v1/kv/a": {Status: 403, Body: "Permission denied"}}, Err: "Error reading the state of the cluster: Unexpected response code: 403 (Permission denied)"},
+		{Name: "refused", Args: "diff -f -", In: a, Code: 12, Responses: responses{"GET /v1/kv/a": {Status: 403, Body: "Permission denied"}}, Err: "Error reading the cluster state: Unexpected response code: 403 (Permission denied)"},
 	})
 }
 
@@ -186,7 +186,7 @@ func TestQueriesAreReadOnce(t *testing.T) {
 	}
 	clitest.Check(t, NewDiffCommand, []clitest.Case{{
 		Name: "50 queries", Args: "diff -f -", In: in.String(), Responses: responses{"GET /v1/query": {Body: `[{"ID":"x"}` + list.String() + "]"}},
-		Out: "No difference.\n", WantRequests: []string{"GET /v1/query"},
+		Out: "No differences.\n", WantRequests: []string{"GET /v1/query"},
 	}})
 }
 
@@ -197,11 +197,11 @@ func TestExport(t *testing.T) {
 			Name: "keys of programs are left out", Args: "export key c", Responses: responses{"GET /v1/kv/c?recurse=": {Body: `[
 				{"Key":"c","Value":"AP8=","Flags":3},{"Key":"ca","Value":"YQpi"},{"Key":"cb","Session":"s"},{"Key":"ctl/apply/x","Value":"W10="}]`}},
 			Out: "kind: key\nname: c\nspec:\n  Base64: AP8=\n  Flags: 3\n---\nkind: key\nname: ca\nspec:\n  Value: |-\n    a\n    b\n",
-			Err: "Left out: key cb: a session holds it as a lock\n",
+			Err: "Skipped key cb: it is locked by a session\n",
 		},
 		{
 			Name: "queries without a name", Args: "export prepared-query", Responses: responses{"GET /v1/query": {Body: `[{"ID":"1","Service":{"Service":"web"}}]`}},
-			Err: "Left out: prepared-query : it has no name\n",
+			Err: "Skipped prepared-query : it has no name\n",
 		},
 		{Name: "unknown kind", Args: "export keys", Code: 1, Err: `unknown kind "keys"; did you mean key?`},
 		{Name: "JSON", Args: "export mesh -o jsonl", Responses: responses{"GET /v1/config/mesh": {Body: `[{"Kind":"mesh","CreateIndex":1,"ModifyIndex":1}]`}}, Out: `{"kind":"mesh","name":"mesh","spec":{}}` + "\n"},

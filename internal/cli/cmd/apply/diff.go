@@ -12,12 +12,14 @@ func NewDiffCommand(f *cli.Factory) *cobra.Command {
 	var out *cli.Output
 	cmd := &cobra.Command{
 		Use:   "diff [options] -f FILE",
-		Short: "Compare the cluster with files",
-		Long: `List the objects that ctl apply would create (+), update (~) or delete (-), with the lines
-that differ. Nothing is changed. Values of keys are shown, too; -o name lists only names.
-Tokens of prepared queries, private keys and the credentials of auth methods are hidden.
+		Short: "Show the changes that ctl apply would make",
+		Long: `List the objects that "ctl apply" would create (+), update (~) or delete (-),
+along with the lines that differ. Nothing is changed. The output includes KV
+values; use -o name to list only names. Prepared query tokens, private keys and
+auth method credentials are redacted.
 
-Exit codes: 0 no difference, 1 a difference, 2 and above a failure, such as an invalid file.`,
+The exit code is 0 if there are no differences, 1 if there are differences, and
+2 or higher on errors such as an invalid file.`,
 		Example: `ctl diff -f cluster/
 ctl diff -f shop/ -label shop -prune
 ctl diff -f cluster/ -o name`,
@@ -39,7 +41,7 @@ ctl diff -f cluster/ -o name`,
 			return cli.ErrReported
 		},
 	}
-	s.addFlags(cmd, "include what apply would delete with -prune")
+	s.addFlags(cmd, "include the objects that ctl apply -prune would delete")
 	out = f.Output(cmd)
 	s.conn = f.ConnectServer(cmd)
 	cli.UseDiffExitCodes(cmd)

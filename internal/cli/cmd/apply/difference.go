@@ -65,7 +65,7 @@ var changeSymbols = map[string]string{"create": "+", "update": "~", "delete": "-
 
 var differenceView = cli.View[difference]{
 	Name:  func(d difference) string { return d.Kind + "/" + d.Name },
-	Empty: "No difference.",
+	Empty: "No differences.",
 	Line: func(w io.Writer, _ int, d difference) {
 		at := ""
 		if d.File != "" {

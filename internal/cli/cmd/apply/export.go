@@ -19,15 +19,15 @@ func NewExportCommand(f *cli.Factory) *cobra.Command {
 	kinds := manifest.KindNames()
 	cmd := &cobra.Command{
 		Use:   "export [options] [KIND [PREFIX]]",
-		Short: "Write the state of the cluster as files for apply",
-		Long: `Write keys, configuration entries, intentions, policies, roles, auth methods, prepared
-queries and external nodes as documents that ctl apply reads: all of them, those of a KIND,
-or those of a KIND whose names begin with PREFIX. The result does not depend on the time, so
-that it can be compared with an earlier one.
+		Short: "Export cluster configuration for ctl apply",
+		Long: `Export KV keys, config entries, intentions, policies, roles, auth methods,
+prepared queries and external nodes in the format that "ctl apply" reads.
+Specify KIND to export only one kind of object, and PREFIX to filter by name.
+The output is deterministic, so you can diff it against an earlier export.
 
-Objects that belong to a running program are left out, such as locks; standard error names
-them. Tokens are not included, but keys, auth methods, prepared queries and certificates can
-contain secrets.`,
+Objects owned by a running process, such as locks, are skipped and listed on
+stderr. Tokens are not exported, but KV keys, auth methods, prepared queries and
+certificates can contain secrets.`,
 		Example: `ctl export > cluster.yaml
 ctl export key config/ > config.yaml
 ctl export service-defaults -o json`,
@@ -39,7 +39,7 @@ ctl export service-defaults -o json`,
 		},
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if len(args) > 2 {
-				return cli.Usagef(cmd, "a KIND and a PREFIX are permitted, %d arguments were given", len(args))
+				return cli.Usagef(cmd, "expected at most a KIND and a PREFIX (got %d arguments)", len(args))
 			}
 			var selected []string
 			prefix := ""
@@ -57,10 +57,10 @@ ctl export service-defaults -o json`,
 			}
 			found, omitted, err := manifest.List(cmd.Context(), conn, selected, prefix)
 			if err != nil {
-				return cli.Failf("Error reading the state of the cluster: %w", err)
+				return cli.Failf("Error reading the cluster state: %w", err)
 			}
 			for _, o := range omitted {
-				fmt.Fprintf(f.Streams.Err, "Left out: %s %s: %s\n", o.Kind, o.Name, o.Reason)
+				fmt.Fprintf(f.Streams.Err, "Skipped %s %s: %s\n", o.Kind, o.Name, o.Reason)
 			}
 			return cli.Show(out, documentView, found)
 		},

@@ -18,7 +18,7 @@ import (
 
 // NewCommand returns `ctl catalog` and its subcommands.
 func NewCommand(f *cli.Factory) *cobra.Command {
-	return cli.Group("catalog", "Read the catalog and remove dead entries", `ctl catalog services -tags
+	return cli.Group("catalog", "Query the catalog and prune dead entries", `ctl catalog services -tags
 ctl catalog nodes -service web
 ctl catalog prune -critical-for 24h -dry-run`,
 		newDatacentersCommand(f), newNodesCommand(f), newServicesCommand(f), newPruneCommand(f))
@@ -33,7 +33,7 @@ func newDatacentersCommand(f *cli.Factory) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "datacenters [options]",
 		Short: "List the known datacenters",
-		Long:  "List the known datacenters, one per line, the nearest first.",
+		Long:  "List the known datacenters, one per line, nearest first.",
 		Example: `ctl catalog datacenters
 ctl catalog datacenters -format json`,
 		Args: cli.NoArguments,
@@ -80,8 +80,8 @@ func newNodesCommand(f *cli.Factory) *cobra.Command {
 	o := &nodesOptions{f: f}
 	cmd := &cobra.Command{
 		Use:   "nodes [options]",
-		Short: "List the nodes of the catalog",
-		Long:  "List the nodes of the catalog, or those that have a service, certain metadata or\nmatch a filter.",
+		Short: "List the nodes in the catalog",
+		Long:  "List the nodes in the catalog. You can filter them by service, by node metadata\nor with a filter expression.",
 		Example: `ctl catalog nodes
 ctl catalog nodes -detailed
 ctl catalog nodes -node-meta rack=r1 -node-meta disk=ssd
@@ -90,11 +90,11 @@ ctl catalog nodes -format json`,
 		RunE: func(cmd *cobra.Command, _ []string) error { return o.run(cmd.Context()) },
 	}
 	flags := cmd.Flags()
-	flags.BoolVar(&o.detailed, "detailed", false, "show whole ids, tagged addresses and metadata")
-	flags.StringVar(&o.filter, "filter", "", "only results that match this filter `EXPRESSION`")
-	flags.StringVar(&o.near, "near", "", "sort by round-trip time from `NODE`; _agent is the agent that answers")
-	flags.StringArrayVar(&o.meta, "node-meta", nil, "only nodes with this `KEY=VALUE`; may be repeated")
-	flags.StringVar(&o.service, "service", "", "only nodes with the service `NAME`")
+	flags.BoolVar(&o.detailed, "detailed", false, "show full IDs, tagged addresses and metadata")
+	flags.StringVar(&o.filter, "filter", "", "filter the results with this `EXPRESSION`")
+	flags.StringVar(&o.near, "near", "", "sort by round-trip time from `NODE`; use _agent for the queried agent")
+	flags.StringArrayVar(&o.meta, "node-meta", nil, "only list nodes with this `KEY=VALUE` metadata; can be repeated")
+	flags.StringVar(&o.service, "service", "", "only list nodes that run the service `NAME`")
 	o.out = f.Output(cmd)
 	o.conn = f.ConnectServer(cmd)
 	o.watch = f.Watch(cmd, o.out, o.conn)
@@ -137,7 +137,7 @@ func parseNodeMeta(pairs []string) (map[string]string, error) {
 	for _, m := range pairs {
 		k, v, ok := strings.Cut(m, "=")
 		if !ok || k == "" {
-			return nil, cli.Failf("Error! -node-meta %q is not KEY=VALUE", m)
+			return nil, cli.Failf("Error! Invalid -node-meta %q: expected KEY=VALUE", m)
 		}
 		meta[k] = v
 	}

@@ -55,7 +55,7 @@ func TestNodes(t *testing.T) {
 			Name: "by service, each node once", Args: "catalog nodes -service web", Responses: responses{"GET /v1/catalog/service/web": {Body: instances}},
 			Out: "Node  ID        Address   DC\nn1    8b1d9a3e  10.0.0.1  dc1\n",
 		},
-		{Name: "metadata that is no pair", Args: "catalog nodes -node-meta rack", Code: 1, Err: "Error! -node-meta \"rack\" is not KEY=VALUE\n"},
+		{Name: "metadata that is no pair", Args: "catalog nodes -node-meta rack", Code: 1, Err: "Error! Invalid -node-meta \"rack\": expected KEY=VALUE\n"},
 		{
 			Name: "refused", Args: "catalog nodes", Code: 1, Responses: responses{url: {Status: 500, Body: "boom"}},
 			Err: "Error listing nodes: Unexpected response code: 500 (boom)\n",

@@ -29,19 +29,20 @@ func newPruneCommand(f *cli.Factory) *cobra.Command {
 	o := &pruneOptions{}
 	cmd := &cobra.Command{
 		Use:   "prune [options]",
-		Short: "Remove nodes and services that were critical for long",
-		Long: `Remove service instances with a check of their own that has been critical for
---critical-for or longer, and nodes whose agent has failed for as long, with all
-their services and checks. With --dry-run, print the equivalent commands instead.
+		Short: "Remove nodes and services that stay critical",
+		Long: `Remove service instances that have had a critical service check for at least
+--critical-for. Nodes whose agent has been down for that long are also removed,
+along with all their services and checks. Use --dry-run to print the equivalent
+commands without running them.
 
-Servers record the time at which a check became critical. Checks that became critical
-before the servers recorded this time are never removed.`,
+The servers record when each check becomes critical. Checks that were already
+critical before the servers started recording this are never removed.`,
 		Example: `ctl catalog prune -critical-for=1h -dry-run
 ctl catalog prune -critical-for=72h -yes`,
 		Args: cli.NoArguments,
 		RunE: func(cmd *cobra.Command, _ []string) error { return o.run(cmd.Context()) },
 	}
-	cmd.Flags().DurationVar(&o.criticalFor, "critical-for", 0, "minimum time in state critical, such as `1h`")
+	cmd.Flags().DurationVar(&o.criticalFor, "critical-for", 0, "minimum `DURATION` in the critical state, such as 1h")
 	o.conn = f.ConnectServer(cmd)
 	o.change = f.Change(cmd, o.conn)
 	o.change.RequireConfirmation()
@@ -68,11 +69,11 @@ func (l *pruneCandidate) displayName() string {
 
 var candidatesView = cli.View[*pruneCandidate]{
 	Name:  (*pruneCandidate).displayName,
-	Empty: "No node or service has been critical for that long.",
+	Empty: "No nodes or services have been critical for that long.",
 	Line: func(w io.Writer, _ int, l *pruneCandidate) {
 		fmt.Fprintf(w, "%s  # critical for %s: %s", l.Command, time.Duration(l.Seconds)*time.Second, strings.Join(l.Checks, ", "))
 		if len(l.Services) > 0 {
-			fmt.Fprintf(w, "; with it: %s", strings.Join(l.Services, ", "))
+			fmt.Fprintf(w, "; also removes: %s", strings.Join(l.Services, ", "))
 		}
 		fmt.Fprintln(w)
 	},
@@ -87,7 +88,7 @@ var candidatesView = cli.View[*pruneCandidate]{
 
 func (o *pruneOptions) run(ctx context.Context) error {
 	if o.criticalFor <= 0 {
-		return cli.Failf("Error! Missing -critical-for: the minimum time in state critical, such as -critical-for=1h")
+		return cli.Failf("Error! Missing -critical-for: specify how long a check must have been critical, such as -critical-for=1h")
 	}
 	list, err := o.findCandidates(ctx)
 	if err != nil {
@@ -118,7 +119,7 @@ func (o *pruneOptions) run(ctx context.Context) error {
 	}
 	for _, l := range list {
 		if !stillCritical[l.Command] {
-			if err := o.change.Printf("Not removed, no longer critical: %s", l.displayName()); err != nil {
+			if err := o.change.Printf("Skipped %s: no longer critical", l.displayName()); err != nil {
 				return err
 			}
 			continue
@@ -188,7 +189,8 @@ func (o *pruneOptions) listLongCriticalChecks(ctx context.Context) ([]api.Critic
 	status, ok := err.(consulapi.StatusError) //nolint:errorlint // a wrapped one has a kind and a hint to report
 	switch {
 	case status.Code == http.StatusNotFound:
-		return nil, cli.Failf("Error listing critical checks: the servers do not report how long checks have been critical; they are servers of Consul or of an older version of ctl")
+		return nil, cli.Failf("Error listing critical checks: the servers do not report how long checks have been critical " +
+			"(they run Consul or an older version of ctl)")
 	case ok:
 		return nil, cli.Failf("Error listing critical checks: %d (%s)", status.Code, status.Body)
 	case err != nil:

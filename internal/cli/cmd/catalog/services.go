@@ -28,8 +28,8 @@ func newServicesCommand(f *cli.Factory) *cobra.Command {
 	o := &servicesOptions{f: f}
 	cmd := &cobra.Command{
 		Use:   "services [options]",
-		Short: "List the services of the catalog",
-		Long:  "List the names of the services of the catalog, or of those on a node or on nodes\nwith certain metadata.",
+		Short: "List the services in the catalog",
+		Long:  "List the names of the services in the catalog. You can filter them by node or by\nnode metadata.",
 		Example: `ctl catalog services
 ctl catalog services -tags
 ctl catalog services -node-meta rack=r1 -format json`,
@@ -37,9 +37,9 @@ ctl catalog services -node-meta rack=r1 -format json`,
 		RunE: func(cmd *cobra.Command, _ []string) error { return o.run(cmd.Context()) },
 	}
 	flags := cmd.Flags()
-	flags.StringVar(&o.node, "node", "", "only services on the node `NAME`")
-	flags.StringArrayVar(&o.meta, "node-meta", nil, "only services on nodes with this `KEY=VALUE`; may be repeated")
-	flags.BoolVar(&o.tags, "tags", false, "show the tags of each service, too")
+	flags.StringVar(&o.node, "node", "", "only list services on the node `NAME`")
+	flags.StringArrayVar(&o.meta, "node-meta", nil, "only list services on nodes with this `KEY=VALUE` metadata; can be repeated")
+	flags.BoolVar(&o.tags, "tags", false, "show each service's tags")
 	o.out = f.Output(cmd)
 	o.conn = f.ConnectServer(cmd)
 	o.watch = f.Watch(cmd, o.out, o.conn)

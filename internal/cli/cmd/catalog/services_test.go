@@ -38,12 +38,12 @@ func TestPrune(t *testing.T) {
 	clitest.Check(t, NewCommand, []clitest.Case{
 		{
 			Name: "dry", Args: "catalog prune -critical-for 1h -dry-run", Responses: all,
-			Out: "ctl force-leave -prune 'old 3'  # critical for 25h1m1s: serfHealth; with it: a, db\n" +
+			Out: "ctl force-leave -prune 'old 3'  # critical for 25h1m1s: serfHealth; also removes: a, db\n" +
 				"ctl services deregister -node=n1 -id=web  # critical for 3h0m0s: service:web, web 2\n",
 		},
 		{Name: "for good", Args: "catalog prune -critical-for=1h -yes", Responses: all, Out: "Removed node old 3\nRemoved service web on n1\n"},
-		{Name: "nothing", Args: "catalog prune -critical-for=1h", Responses: responses{list: {Body: `[]`}}, Out: "No node or service has been critical for that long.\n"},
-		{Name: "without a time", Args: "catalog prune", Code: 1, Err: "Error! Missing -critical-for: the minimum time in state critical, such as -critical-for=1h\n"},
-		{Name: "other servers", Args: "catalog prune -critical-for=1h", Code: 1, Responses: responses{list: {Status: 404}}, Err: "Error listing critical checks: the servers do not report how long checks have been critical; they are servers of Consul or of an older version of ctl\n"},
+		{Name: "nothing", Args: "catalog prune -critical-for=1h", Responses: responses{list: {Body: `[]`}}, Out: "No nodes or services have been critical for that long.\n"},
+		{Name: "without a time", Args: "catalog prune", Code: 1, Err: "Error! Missing -critical-for: specify how long a check must have been critical, such as -critical-for=1h\n"},
+		{Name: "other servers", Args: "catalog prune -critical-for=1h", Code: 1, Responses: responses{list: {Status: 404}}, Err: "Error listing critical checks: the servers do not report how long checks have been critical (they run Consul or an older version of ctl)\n"},
 	})
 }

@@ -35,20 +35,21 @@ func NewCommand(f *cli.Factory) *cobra.Command {
 	o := &options{}
 	cmd := &cobra.Command{
 		Use:   "changes [options]",
-		Short: "Show what changed in the last hours",
-		Long: `Show what changed in the last hours, the newest last. The kinds of changes are:
+		Short: "Show recent changes in the cluster",
+		Long: `Show recent changes in the cluster, oldest first. The kinds of change are:
 
-  health         a check is passing, warning or critical; maintenance
-  service        an instance was registered or deregistered
-  member         an agent joined, failed, left or returned
-  leader         a server became the leader or stopped leading
-  configuration  a server was added to Raft, removed, or its vote changed
+  health         a check changed status, or maintenance mode started or ended
+  service        a service instance was registered or deregistered
+  member         an agent joined, failed, left or rejoined
+  leader         a server gained or lost leadership
+  configuration  a Raft peer was added or removed, or its voter status changed
 
-The servers keep up to 24 hours in memory. Of checks that change very often they
-delete the oldest changes first. The last line of the output shows when the
-history begins, if that is later than requested.
+Servers keep up to 24 hours of history in memory. For checks that change very
+often, the oldest changes are dropped first. If the history does not go back as
+far as you requested, the last line of the output shows when it starts.
 
-Exit code 13 means that the node or service exists neither now nor in the history.`,
+Exit code 13 means that the node or service was not found in the catalog or in
+the history.`,
 		Example: `ctl changes
 ctl changes -since 2h -kind member,leader
 ctl changes -service web --watch
@@ -57,10 +58,10 @@ ctl changes -since 10m -o json`,
 		RunE: func(cmd *cobra.Command, _ []string) error { return o.run(cmd.Context()) },
 	}
 	flags := cmd.Flags()
-	flags.DurationVar(&o.since, "since", time.Hour, "show changes of the last `DURATION`, such as 30m or 2h")
-	flags.StringVar(&o.kind, "kind", "", "show only these `KINDS`, separated by commas")
-	flags.StringVar(&o.node, "node", "", "show only changes of the node `NAME` and of services on it")
-	flags.StringVar(&o.service, "service", "", "show only changes of the service `NAME`")
+	flags.DurationVar(&o.since, "since", time.Hour, "show changes from the last `DURATION`, such as 30m or 2h")
+	flags.StringVar(&o.kind, "kind", "", "comma-separated `KINDS` of change to show")
+	flags.StringVar(&o.node, "node", "", "show only changes to node `NAME` and its services")
+	flags.StringVar(&o.service, "service", "", "show only changes to service `NAME`")
 	o.out = f.Output(cmd)
 	o.conn = f.ConnectServer(cmd)
 	o.watch = f.Watch(cmd, o.out, o.conn)
@@ -72,7 +73,7 @@ ctl changes -since 10m -o json`,
 
 func (o *options) run(ctx context.Context) error {
 	if o.since <= 0 {
-		return cli.Failf("-since=%v: use a positive duration, such as 2h", o.since)
+		return cli.Failf("invalid -since %v: must be a positive duration, such as 2h", o.since)
 	}
 	if _, err := o.conn.Client(); err != nil {
 		return err
@@ -87,7 +88,8 @@ func (o *options) run(ctx context.Context) error {
 		}
 		history, meta, err := o.fetchHistory(since, q)
 		if agentconn.IsNotFound(err) {
-			return cli.Document[api.Change]{}, nil, cli.FailKindf(failure.Unsupported, "The servers keep no history: only those of this version of ctl or newer do.")
+			return cli.Document[api.Change]{}, nil, cli.FailKindf(failure.Unsupported, "The servers do not keep a change history. Upgrade them to "+
+				"this version of ctl or later.")
 		}
 		if err != nil {
 			return cli.Document[api.Change]{}, nil, cli.Failf("Error reading changes: %w", err)
@@ -124,12 +126,12 @@ const clockSkewTolerance = 5 * time.Second
 
 func (o *options) printChanges(w io.Writer, changes []api.Change, historyStart, requestedStart time.Time) error {
 	if len(changes) == 0 {
-		fmt.Fprintln(w, "Nothing changed.")
+		fmt.Fprintln(w, "No changes.")
 	} else if err := cli.WriteTable(w, o.out, changesView, changes); err != nil {
 		return err
 	}
 	if historyStart.Sub(requestedStart) > clockSkewTolerance {
-		_, err := fmt.Fprintf(w, "\nThe history begins at %s; earlier changes are unknown.\n", historyStart.Local().Format(time.DateTime))
+		_, err := fmt.Fprintf(w, "\nHistory starts at %s; earlier changes are not available.\n", historyStart.Local().Format(time.DateTime))
 		return err
 	}
 	return nil

@@ -54,22 +54,22 @@ func TestChanges(t *testing.T) {
 		{
 			Name: "a mistyped node", Args: "changes -node c11", Code: 13,
 			Responses: catalogResponses("GET /v1/ctl/changes?node=c11&since=1h0m0s", emptyHistoryBody, "GET /v1/ctl/changes?node=c11", emptyHistoryBody),
-			Err:       "Node \"c11\" does not exist; did you mean c1?\n",
+			Err:       "Node \"c11\" not found; did you mean c1?\n",
 		},
 		{
 			Name: "a node without a similar name", Args: "changes -node other", Code: 13,
 			Responses: catalogResponses("GET /v1/ctl/changes?node=other&since=1h0m0s", emptyHistoryBody, "GET /v1/ctl/changes?node=other", emptyHistoryBody),
-			Err:       "Node \"other\" does not exist. `ctl catalog nodes` lists all nodes.\n",
+			Err:       "Node \"other\" not found. Run `ctl catalog nodes` to list all nodes.\n",
 		},
 		{
 			Name: "a node that was removed earlier", Args: "changes -node c11",
 			Responses: catalogResponses("GET /v1/ctl/changes?node=c11&since=1h0m0s", emptyHistoryBody, "GET /v1/ctl/changes?node=c11", historyBody),
-			Out:       "Nothing changed.\n",
+			Out:       "No changes.\n",
 		},
 		{
 			Name: "a mistyped service", Args: "changes -node C1 -service wbe", Code: 13,
 			Responses: catalogResponses("GET /v1/ctl/changes?node=C1&service=wbe&since=1h0m0s", emptyHistoryBody, "GET /v1/ctl/changes?service=wbe", emptyHistoryBody),
-			Err:       "Service \"wbe\" does not exist; did you mean web?\n",
+			Err:       "Service \"wbe\" not found; did you mean web?\n",
 		},
 		{
 			Name: "a node that the token may not read", Args: "changes -node secret",
@@ -77,18 +77,18 @@ func TestChanges(t *testing.T) {
 				"GET /v1/ctl/changes?node=secret&since=1h0m0s": {Body: emptyHistoryBody},
 				"GET /v1/catalog/nodes":                        {Body: "[]", Header: http.Header{"X-Consul-Lastcontact": {"0"}, "X-Consul-Results-Filtered-By-Acls": {"true"}}},
 			},
-			Out: "Nothing changed.\n",
+			Out: "No changes.\n",
 		},
 		{
 			Name: "a history that begins later", Args: "changes",
 			Responses: responses{"GET /v1/ctl/changes?since=1h0m0s": {Body: `{"Begin":"2999-01-31T08:00:00Z","Changes":[]}`}},
-			Out:       "Nothing changed.\n\nThe history begins at 2999-01-31 08:00:00; earlier changes are unknown.\n",
+			Out:       "No changes.\n\nHistory starts at 2999-01-31 08:00:00; earlier changes are not available.\n",
 		},
 		{
-			Name: "servers without a history", Args: "changes", Code: 1, Err: "The servers keep no history: ",
+			Name: "servers without a history", Args: "changes", Code: 1, Err: "The servers do not keep a change history. ",
 			Responses: responses{"GET /v1/ctl/changes?since=1h0m0s": {Status: http.StatusNotFound, Body: "Invalid URL path"}},
 		},
-		{Name: "no duration", Args: "changes -since 0s", Code: 1, Err: "-since=0s: use a positive duration"},
+		{Name: "no duration", Args: "changes -since 0s", Code: 1, Err: "invalid -since 0s: must be a positive duration"},
 	})
 }
 

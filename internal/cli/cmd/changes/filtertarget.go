@@ -21,7 +21,7 @@ func (o *options) checkFilterTargetsExist(q *api.QueryOptions) error {
 	if o.node != "" {
 		nodes, meta, err := client.Catalog().Nodes(q)
 		if err != nil {
-			return cli.Failf("Error reading the nodes: %w", err)
+			return cli.Failf("Error listing nodes: %w", err)
 		}
 		names := make([]string, len(nodes))
 		for i, n := range nodes {
@@ -37,7 +37,7 @@ func (o *options) checkFilterTargetsExist(q *api.QueryOptions) error {
 	}
 	services, meta, err := client.Catalog().Services(q)
 	if err != nil {
-		return cli.Failf("Error reading the services: %w", err)
+		return cli.Failf("Error listing services: %w", err)
 	}
 	s := filterTarget{"Service", o.service, "ctl services list", &options{conn: o.conn, service: o.service}}
 	return s.checkExists(slices.Sorted(maps.Keys(services)), meta, q)
@@ -64,7 +64,7 @@ func (s *filterTarget) checkExists(catalogNames []string, meta *api.QueryMeta, q
 		return nil
 	}
 	if near := suggest.Hint(s.name, catalogNames); near != "" {
-		return cli.FailKindf(failure.NotFound, "%s %q does not exist%s", s.kind, s.name, near)
+		return cli.FailKindf(failure.NotFound, "%s %q not found%s", s.kind, s.name, near)
 	}
-	return cli.FailKindf(failure.NotFound, "%s %q does not exist. `%s` lists all %ss.", s.kind, s.name, s.listCommand, strings.ToLower(s.kind))
+	return cli.FailKindf(failure.NotFound, "%s %q not found. Run `%s` to list all %ss.", s.kind, s.name, s.listCommand, strings.ToLower(s.kind))
 }

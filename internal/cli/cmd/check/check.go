@@ -58,27 +58,39 @@ func NewCommand(f *cli.Factory) *cobra.Command {
 	o := &options{f: f}
 	cmd := &cobra.Command{
 		Use:   "check [options]",
-		Short: "Check the cluster for a monitoring system",
-		Long: `Check that the cluster has a leader, no failed member and all its servers, how many
-of them may fail, how far servers are behind the leader, that every service has a
-healthy instance and that no check fails; for each --service also how many instances
-pass; and that scheduled snapshots are saved. Maintenance is no failure. With
---cluster the state of services does not count.
+		Short: "Run a Nagios-style probe with standard exit codes",
+		Long: `Probe the cluster and report the result in a form that monitoring systems can
+use. The probe verifies that:
 
-A missing server is a warning until it is back. The expected number of servers is
-min_quorum or, if that is 0, the largest number so far, and at least
-bootstrap_expect; if a smaller number is right, set it with "ctl operator autopilot
-set-config -min-quorum". With --tolerance only the number of servers that may fail
-counts. For another datacenter, only agents that are servers know more than
-min_quorum.
+  - the cluster has a leader, and no member has failed
+  - no server is missing or lagging behind the leader
+  - every service has a healthy instance, and no health check is failing
+  - each --service has enough passing instances
+  - scheduled snapshots are being saved
 
-Formats: text, nagios (one line with performance data, as plugins
-print it), prometheus (for the node exporter's textfile collector) and json.
+Maintenance mode does not count as a failure. Use --cluster to ignore the health
+of services that you do not list with --service.
 
-Exit codes are those of Nagios plugins: 0 ok, 1 warning, 2 critical, 3 unknown
-(the agent cannot be reached, an option is wrong, or the data is filtered by ACLs, stale
-or out of sync). A full verdict needs operator:read, and node:read and service:read for
-all names. A visible critical failure is reported as critical in any case.`,
+A missing server causes a warning until it returns. The expected number of
+servers is min_quorum. If min_quorum is 0, it is the highest voter count so far
+or bootstrap_expect, whichever is greater. To expect fewer servers, run
+"ctl operator autopilot set-config -min-quorum N". To check only the failure
+tolerance, use --tolerance. When you probe another datacenter through a client
+agent, only min_quorum is taken into account.
+
+Output formats are text, nagios (plugin output with performance data),
+prometheus (for the node exporter's textfile collector) and json.
+
+Exit codes follow the Nagios plugin convention:
+  0  OK
+  1  warning
+  2  critical
+  3  unknown: the agent is unreachable, a flag is invalid, or the data is
+     filtered by ACLs, stale or out of sync
+
+A complete result requires operator:read, plus node:read and service:read on all
+nodes and services. A critical failure that the token can see is always reported
+as critical.`,
 		Example: `ctl check
 ctl check -format nagios -service web:2:1
 ctl check -format prometheus > cluster.prom`,
@@ -91,12 +103,14 @@ ctl check -format prometheus > cluster.prom`,
 	}
 	flags := cmd.Flags()
 	flags.StringVarP(&o.format, "format", "o", formatText, "output `FORMAT`: text, nagios, prometheus or json")
-	flags.StringArrayVar(&o.services, "service", nil, "`NAME[:WARNING[:CRITICAL]]`: fewer passing instances are a warning, critical; 1 each where not given; may be repeated")
-	flags.BoolVar(&o.cluster, "cluster", false, "check only the cluster and each --service, not all services")
-	flags.IntVar(&o.tolerance, "tolerance", -1, "warn if fewer than `N` servers may fail; -1 warns if a server is missing")
-	flags.Uint64Var(&o.gapWarning, "gap-warning", defaultGapWarning, "warn if a server is this many `ENTRIES` behind the leader")
-	flags.Uint64Var(&o.gapCritical, "gap-critical", defaultGapCritical, "critical if a server is this many `ENTRIES` behind the leader")
-	flags.DurationVar(&o.timeout, "timeout", 10*time.Second, "report unanswered checks as unknown after this `TIME`")
+	flags.StringArrayVar(&o.services, "service", nil, "check the passing instances of a service, as "+
+		"`NAME[:WARNING[:CRITICAL]]`; both thresholds are minimums and default to 1 (repeatable)")
+	flags.BoolVar(&o.cluster, "cluster", false, "check only the cluster and the services listed with --service")
+	flags.IntVar(&o.tolerance, "tolerance", -1, "warn if the failure tolerance is below `N`; -1 warns if any server is missing")
+	flags.Uint64Var(&o.gapWarning, "gap-warning", defaultGapWarning, "warn if a server is this many Raft log `ENTRIES` behind the leader")
+	flags.Uint64Var(&o.gapCritical, "gap-critical", defaultGapCritical, "report critical if a server is this many Raft log `ENTRIES` "+
+		"behind the leader")
+	flags.DurationVar(&o.timeout, "timeout", 10*time.Second, "maximum `DURATION` to wait before reporting unfinished checks as unknown")
 	// This fails only if the flag does not exist.
 	_ = cmd.RegisterFlagCompletionFunc("format", cobra.FixedCompletions(outputFormats(), cobra.ShellCompDirectiveNoFileComp))
 	o.filter = f.Filter(cmd, nil)
@@ -108,7 +122,7 @@ ctl check -format prometheus > cluster.prom`,
 
 // usageError wraps a command line error so that the command exits with the unknown status.
 func usageError(cmd *cobra.Command, err error) error {
-	return cli.ExitWithCode(int(unknown), fmt.Errorf("%w. See `%s -h`", err, cmd.CommandPath()))
+	return cli.ExitWithCode(int(unknown), fmt.Errorf("%w. Run `%s -h` for usage", err, cmd.CommandPath()))
 }
 
 // serviceThresholds is the parsed value of --service.
@@ -121,7 +135,7 @@ func parseServiceThresholds(text string) (serviceThresholds, error) {
 	parts := strings.Split(text, ":")
 	w := serviceThresholds{name: parts[0], warning: 1, critical: 1}
 	if w.name == "" || len(parts) > 3 {
-		return w, fmt.Errorf("-service %q is not NAME[:WARNING[:CRITICAL]]", text)
+		return w, fmt.Errorf("invalid -service %q: expected NAME[:WARNING[:CRITICAL]]", text)
 	}
 	for i, target := range []*int{&w.warning, &w.critical} {
 		if len(parts) <= i+1 {
@@ -129,12 +143,12 @@ func parseServiceThresholds(text string) (serviceThresholds, error) {
 		}
 		n, err := strconv.Atoi(parts[i+1])
 		if err != nil || n < 0 {
-			return w, fmt.Errorf("-service %q: %q is not a number of instances", text, parts[i+1])
+			return w, fmt.Errorf("invalid -service %q: %q is not a valid instance count", text, parts[i+1])
 		}
 		*target = n
 	}
 	if w.critical > w.warning {
-		return w, fmt.Errorf("-service %q: the critical threshold %d is above the warning threshold %d", text, w.critical, w.warning)
+		return w, fmt.Errorf("invalid -service %q: critical threshold %d is greater than warning threshold %d", text, w.critical, w.warning)
 	}
 	return w, nil
 }
@@ -151,13 +165,13 @@ type result struct {
 
 func (o *options) run(cmd *cobra.Command) error {
 	if !slices.Contains(outputFormats(), o.format) {
-		return usageError(cmd, fmt.Errorf("-format %q must be one of: %s", o.format, strings.Join(outputFormats(), ", ")))
+		return usageError(cmd, fmt.Errorf("invalid -format %q: must be one of %s", o.format, strings.Join(outputFormats(), ", ")))
 	}
 	if o.filter.Enabled() && o.format != formatJSON && cmd.Flags().Changed("format") {
-		return usageError(cmd, fmt.Errorf("-jq filters JSON: it can be combined with -format json, not with -format %s", o.format))
+		return usageError(cmd, fmt.Errorf("-jq requires -format json and cannot be used with -format %s", o.format))
 	}
 	if o.gapCritical < o.gapWarning {
-		return usageError(cmd, fmt.Errorf("-gap-critical %d is less than -gap-warning %d", o.gapCritical, o.gapWarning))
+		return usageError(cmd, fmt.Errorf("-gap-critical %d must not be less than -gap-warning %d", o.gapCritical, o.gapWarning))
 	}
 	var services []serviceThresholds
 	for _, text := range o.services {
@@ -256,7 +270,7 @@ func reconcileLeaderResult(s *clusterhealth.Servers, reported result, members []
 	r := reported
 	switch {
 	case !s.HasQuorum() && reported.Status == ok:
-		r.Status, r.Message, r.Value = critical, "the leader "+reported.Message+" has no quorum", floatPtr(0)
+		r.Status, r.Message, r.Value = critical, "leader "+reported.Message+" has lost quorum", floatPtr(0)
 	case s.HasQuorum() && s.Leader == nil:
 		r.Status, r.Message, r.Value = critical, "the cluster has no leader", floatPtr(0)
 	case s.HasQuorum() && s.Leader.Address != "":
@@ -333,7 +347,7 @@ func (o *options) checkFailureTolerance(s *clusterhealth.Servers) result {
 		r.Message += "; missing: " + health.FormatNames(missing)
 	}
 	if joining := s.PendingVoters(); len(joining) > 0 {
-		r.Message += "; without a vote yet: " + health.FormatNames(joining)
+		r.Message += "; not yet voting: " + health.FormatNames(joining)
 	}
 	return r
 }
@@ -383,7 +397,7 @@ func (o *options) checkRaftLogLag(servers []*health.Server) result {
 	}
 	r := result{Check: "gap", Warning: strconv.FormatUint(o.gapWarning, 10), Critical: strconv.FormatUint(o.gapCritical, 10)}
 	if leaderIndex == 0 {
-		r.Status, r.Message = unknown, "the agent does not report the indexes of servers"
+		r.Status, r.Message = unknown, "the agent does not report the servers' Raft indexes"
 		return r
 	}
 	slowest := ""
@@ -430,11 +444,11 @@ func checkFailedMembers(members []*consulapi.AgentMember, services *clusterhealt
 	}
 	if len(inMaintenance) > 0 {
 		slices.Sort(inMaintenance)
-		r.Message += "; off for maintenance: " + health.FormatNames(inMaintenance)
+		r.Message += "; down for maintenance: " + health.FormatNames(inMaintenance)
 	}
 	if len(nameConflicts) > 0 {
 		r.Status = warning
-		r.Message += "; two agents have the name " + health.FormatNames(nameConflicts)
+		r.Message += "; duplicate node name: " + health.FormatNames(nameConflicts)
 	}
 	// Gossip needs neither a leader nor the catalog.
 	hidden := health.Gaps{Visibility: health.Visibility{NodesHidden: gaps.NodesHidden}, Error: gaps.Error}

@@ -78,19 +78,20 @@ func writeNagios(w io.Writer, overall health.Level, results []result) {
 func formatFloat(v float64) string { return strconv.FormatFloat(v, 'f', -1, 64) }
 
 func writePrometheus(w io.Writer, overall health.Level, results []result) {
-	fmt.Fprintln(w, "# HELP ctl_check_status State of a check: 0 ok, 1 warning, 2 critical, 3 unknown.")
+	fmt.Fprintln(w, "# HELP ctl_check_status Status of a check: 0 ok, 1 warning, 2 critical, 3 unknown.")
 	fmt.Fprintln(w, "# TYPE ctl_check_status gauge")
 	for _, r := range results {
 		fmt.Fprintf(w, "ctl_check_status{check=\"%s\"} %d\n", escapeLabelValue(r.Check), r.Status)
 	}
-	fmt.Fprintln(w, "# HELP ctl_check_value Measured value of a check: servers that may fail, entries behind, failed members, failing checks, passing instances, seconds since the last snapshot.")
+	fmt.Fprintln(w, "# HELP ctl_check_value Value measured by a check: failure tolerance, Raft log lag in entries, failed "+
+		"members, failing checks, passing instances, or seconds since the last snapshot.")
 	fmt.Fprintln(w, "# TYPE ctl_check_value gauge")
 	for _, r := range results {
 		if r.Value != nil {
 			fmt.Fprintf(w, "ctl_check_value{check=\"%s\"} %s\n", escapeLabelValue(r.Check), formatFloat(*r.Value))
 		}
 	}
-	fmt.Fprintln(w, "# HELP ctl_check_overall The worst state of all checks, in which unknown is less than critical.")
+	fmt.Fprintln(w, "# HELP ctl_check_overall Worst status of all checks. Critical takes precedence over unknown.")
 	fmt.Fprintln(w, "# TYPE ctl_check_overall gauge")
 	fmt.Fprintf(w, "ctl_check_overall %d\n", overall)
 }

@@ -43,19 +43,19 @@ func newChainCommand(f *cli.Factory) *cobra.Command {
 	)
 	cmd := &cobra.Command{
 		Use:   "chain [options] SERVICE",
-		Short: "Show where calls to a service go",
-		Long: `Show where proxies send the calls to a service, as the result of all configuration
-entries: the routes of a service-router, the shares of a service-splitter, and the
-redirects, subsets and failover of a service-resolver. The service need not exist.
+		Short: "Show how traffic to a service is routed",
+		Long: `Show how proxies route traffic to a service once all config entries are applied:
+service-router routes, service-splitter weights, and service-resolver redirects,
+subsets and failover. The service does not have to exist.
 
-A line "if unhealthy" names the targets that replace the one above it, in order. A
-subset is marked if its filter selects none of the instances that the service has. JSON
-is the discovery chain as in the HTTP API.`,
+An "if unhealthy" line lists the failover targets, in order, for the target
+above it. A subset is flagged if its filter matches none of the service's
+instances. The JSON output is the discovery chain from the HTTP API.`,
 		Example: `ctl config chain web
 ctl config chain -o json web`,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if len(args) != 1 || args[0] == "" {
-				return cli.Usagef(cmd, "exactly one service name is required, %d were given", len(args))
+				return cli.Usagef(cmd, "expected exactly one service name, got %d", len(args))
 			}
 			if _, err := conn.Client(); err != nil {
 				return err
@@ -112,7 +112,7 @@ func (c *chain) annotateEmptySubsets(conn *cli.Conn, q *api.QueryOptions) {
 		case filterErr != nil:
 			c.emptySubsets[key] = "with an invalid filter"
 		case exists:
-			c.emptySubsets[key] = "which selects no instance"
+			c.emptySubsets[key] = "with no matching instances"
 		}
 	}
 }

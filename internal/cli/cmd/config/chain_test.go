@@ -73,7 +73,7 @@ func TestChain(t *testing.T) {
 		{"empty", "empty ()\n└── x\n"},
 		{"subsets", `web (http)
 ├── 70%: web (subset v1)
-├── 10%: web (subset v2 which selects no instance, datacenter dc2)
+├── 10%: web (subset v2 with no matching instances, datacenter dc2)
 ├── 10%: web (subset v3 with an invalid filter)
 └── 10%: new (subset v4)
 `},

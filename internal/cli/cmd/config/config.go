@@ -12,7 +12,7 @@ import (
 
 // NewCommand returns `ctl config` and its subcommands.
 func NewCommand(f *cli.Factory) *cobra.Command {
-	return cli.Group("config", "Manage the configuration entries of the service mesh", `ctl config write web.hcl
+	return cli.Group("config", "Manage service mesh config entries", `ctl config write web.hcl
 ctl config list
 ctl config read -kind service-defaults -name web
 ctl config chain web
@@ -36,11 +36,11 @@ func newExplainCommand(f *cli.Factory) *cobra.Command {
 	)
 	cmd := &cobra.Command{
 		Use:   "explain [options]",
-		Short: "Show the source of each setting",
-		Long: `Show the settings that a command with these options, in this environment, would
-use to reach an agent, and the source of each: an option, an environment variable,
-the context or the default. Secrets are not shown. No agent is contacted and no
-token command is run.`,
+		Short: "Show where each connection setting comes from",
+		Long: `Show the settings that ctl would use to connect to an agent, given the current
+flags and environment. Each setting is listed with its source: a flag, an
+environment variable, the context or the default. Secrets are hidden. This
+command does not contact an agent or run a token command.`,
 		Example: `ctl config explain
 CONSUL_HTTP_ADDR=10.0.0.1:8500 ctl config explain -datacenter dc2
 ctl config explain -o json`,

@@ -33,11 +33,11 @@ func TestExplain(t *testing.T) {
 		}},
 		{"variables and flags over it", "-datacenter dc2 -ca-file x.pem", map[string]string{"CONSUL_HTTP_TOKEN_FILE": "/t", "CTL_STALE": "true", "NO_COLOR": "1", "CTL_EXIT_CODES": "detailed"}, []string{
 			"token-file /t CONSUL_HTTP_TOKEN_FILE",
-			`token (secret, 17 characters) context "prod" not used: --token-file from CONSUL_HTTP_TOKEN_FILE has precedence`,
+			`token (secret, 17 characters) context "prod" not used: --token-file from CONSUL_HTTP_TOKEN_FILE takes precedence`,
 			"datacenter dc2 --datacenter", "ca-file x.pem --ca-file", "stale true CTL_STALE", "color 1 NO_COLOR", "exit-codes detailed CTL_EXIT_CODES",
 		}},
 		{"another address", "", map[string]string{"CONSUL_HTTP_ADDR": "c:1", "CONSUL_HTTP_AUTH": "ada:lovelace"}, []string{
-			"context prod `ctl context use` ignored: CONSUL_HTTP_ADDR sets another address, protected",
+			"context prod `ctl context use` ignored: CONSUL_HTTP_ADDR sets a different address, protected",
 			"http-addr c:1 CONSUL_HTTP_ADDR", "token", "http-auth (secret, 12 characters) CONSUL_HTTP_AUTH",
 		}},
 	} {

@@ -37,9 +37,9 @@ func dependentEntriesHint(ctx context.Context, conn *cli.Conn, err error, resolv
 	case 0:
 		return ""
 	case 1:
-		return "; " + titles[0] + " needs it: delete it first"
+		return "; " + titles[0] + " depends on it; delete that entry first"
 	default:
-		return "; " + strings.Join(titles, ", ") + " need it: delete them first"
+		return "; " + strings.Join(titles, ", ") + " depend on it; delete those entries first"
 	}
 }
 

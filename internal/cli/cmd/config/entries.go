@@ -50,7 +50,7 @@ func (r entryRow) MarshalJSON() ([]byte, error) { return r.json, nil }
 func (r entryRow) kindAndName() string { return r.Kind + "/" + r.Name }
 
 var entriesView = cli.View[entryRow]{
-	Empty:  "No configuration entries",
+	Empty:  "No config entries",
 	Indent: "    ",
 	Name:   entryRow.kindAndName,
 	Columns: []cli.Column[entryRow]{
@@ -67,7 +67,7 @@ type casFlags struct {
 }
 
 func (c *casFlags) addFlags(cmd *cobra.Command, indexUsage string) {
-	cmd.Flags().BoolVar(&c.enabled, "cas", false, "change the entry only if it has the index of -modify-index")
+	cmd.Flags().BoolVar(&c.enabled, "cas", false, "use check-and-set: only change the entry if its index matches -modify-index")
 	cmd.Flags().Uint64Var(&c.index, "modify-index", 0, indexUsage)
 }
 
@@ -83,11 +83,11 @@ type entrySelector struct{ kind, name string }
 
 func (s *entrySelector) addFlags(cmd *cobra.Command) {
 	addKindFlag(cmd, &s.kind)
-	cmd.Flags().StringVar(&s.name, "name", "", "`NAME` of the entry")
+	cmd.Flags().StringVar(&s.name, "name", "", "`NAME` of the config entry")
 }
 
 func addKindFlag(cmd *cobra.Command, kind *string) {
-	cmd.Flags().StringVar(kind, "kind", "", "`KIND`, such as service-defaults")
+	cmd.Flags().StringVar(kind, "kind", "", "config entry `KIND`, such as service-defaults")
 	// This fails only if the flag does not exist.
 	_ = cmd.RegisterFlagCompletionFunc("kind", cobra.FixedCompletions(entry.Kinds(), cobra.ShellCompDirectiveNoFileComp))
 }
@@ -126,10 +126,10 @@ func newWriteCommand(f *cli.Factory) *cobra.Command {
 	)
 	cmd := &cobra.Command{
 		Use:   "write [options] FILE",
-		Short: "Write a configuration entry",
-		Long: `Create or replace a configuration entry of the service mesh. FILE contains the entry
-as HCL, JSON or YAML; - is standard input. What the file does not mention takes its
-default. With -dry-run the file is checked, and nothing is written.`,
+		Short: "Create or replace a config entry",
+		Long: `Create or replace a service mesh config entry. FILE contains the entry in HCL,
+JSON or YAML; use - to read from stdin. Omitted fields are set to their
+defaults. Use -dry-run to validate the file without writing anything.`,
 		Example: `ctl config write web.hcl
 ctl config read -kind service-defaults -name web -o yaml > web.yaml
 ctl config write -cas -modify-index 42 web.yaml`,
@@ -157,7 +157,7 @@ ctl config write -cas -modify-index 42 web.yaml`,
 			}
 			kind, name := e.Key()
 			title := kind + "/" + name
-			if ok, err := change.Begin("write the configuration entry %s", title); !ok || err != nil {
+			if ok, err := change.Begin("write config entry %s", title); !ok || err != nil {
 				return err
 			}
 			body, err := entry.Encode(e)
@@ -174,12 +174,12 @@ ctl config write -cas -modify-index 42 web.yaml`,
 				return cli.Failf("Error writing config entry %s: %w", title, err)
 			}
 			if !written {
-				return cli.Failf("Config entry not updated: %s. Its index is not %d; ctl config read shows it", title, cas.index)
+				return cli.Failf("Config entry not updated: %s. Its modify index is not %d; run `ctl config read` to see the current index", title, cas.index)
 			}
 			return change.Record(title, "Config entry written: %s", title)
 		},
 	}
-	cas.addFlags(cmd, "`INDEX` for -cas; 0 only creates the entry")
+	cas.addFlags(cmd, "expected `INDEX` for -cas; 0 means the entry must not exist yet")
 	conn = f.ConnectServer(cmd)
 	change = f.Change(cmd, conn)
 	return cmd
@@ -194,8 +194,8 @@ func newReadCommand(f *cli.Factory) *cobra.Command {
 	)
 	cmd := &cobra.Command{
 		Use:   "read [options]",
-		Short: "Show a configuration entry",
-		Long:  `Show a configuration entry of the service mesh as JSON, in the form that write takes.`,
+		Short: "Show a config entry",
+		Long:  `Show a service mesh config entry as JSON, in a form that "ctl config write" accepts.`,
 		Example: `ctl config read -kind proxy-defaults -name global
 ctl config read -kind service-defaults -name web -o yaml`,
 		Args: cli.NoArguments,
@@ -248,8 +248,8 @@ func newListCommand(f *cli.Factory) *cobra.Command {
 	)
 	cmd := &cobra.Command{
 		Use:   "list [options]",
-		Short: "List configuration entries",
-		Long:  `List the configuration entries of the service mesh: those of one kind, or all.`,
+		Short: "List config entries",
+		Long:  `List all service mesh config entries, or only those of one kind.`,
 		Example: `ctl config list
 ctl config list -kind service-defaults -o table`,
 		Args: cli.NoArguments,
@@ -283,7 +283,7 @@ ctl config list -kind service-defaults -o table`,
 		},
 	}
 	addKindFlag(cmd, &kind)
-	cmd.Flags().StringVar(&filter, "filter", "", "`EXPRESSION` that selects entries, such as 'Protocol == \"http\"'")
+	cmd.Flags().StringVar(&filter, "filter", "", "filter the entries with this `EXPRESSION`, such as 'Protocol == \"http\"'")
 	out = f.Output(cmd)
 	conn = f.ConnectServer(cmd)
 	watch = f.Watch(cmd, out, conn)
@@ -306,8 +306,8 @@ func newDeleteCommand(f *cli.Factory) *cobra.Command {
 	)
 	cmd := &cobra.Command{
 		Use:   "delete [options]",
-		Short: "Delete a configuration entry",
-		Long:  `Delete a configuration entry of the service mesh, named by options or by a file that contains it.`,
+		Short: "Delete a config entry",
+		Long:  `Delete a service mesh config entry. Identify the entry with -kind and -name, or with -filename.`,
 		Example: `ctl config delete -kind service-defaults -name web
 ctl config delete -filename web.hcl`,
 		Args: cli.NoArguments,
@@ -336,7 +336,7 @@ ctl config delete -filename web.hcl`,
 				return err
 			}
 			title := selected.kind + "/" + selected.name
-			if ok, err := change.Begin("delete the configuration entry %s", title); !ok || err != nil {
+			if ok, err := change.Begin("delete config entry %s", title); !ok || err != nil {
 				return err
 			}
 			deleted := true
@@ -345,7 +345,7 @@ ctl config delete -filename web.hcl`,
 			} else {
 				// Agents also report success for an entry that does not exist.
 				if _, err := conn.QueryJSON("/v1/config/"+title, conn.QueryOptions(cmd.Context()), &entryRow{}); isNotFound(err) {
-					return change.Printf("There is no %s", title)
+					return change.Printf("Config entry %s does not exist", title)
 				}
 				_, err = client.ConfigEntries().Delete(selected.kind, selected.name, conn.WriteOptions(cmd.Context()))
 			}
@@ -354,15 +354,15 @@ ctl config delete -filename web.hcl`,
 					kindSuggestionForError(err, selected.kind), dependentEntriesHint(cmd.Context(), conn, err, title))
 			}
 			if !deleted {
-				return cli.Failf("Config entry not deleted: %s. Its index is not %d; ctl config read shows it", title, cas.index)
+				return cli.Failf("Config entry not deleted: %s. Its modify index is not %d; run `ctl config read` to see the current index", title, cas.index)
 			}
 			return change.Record(title, "Config entry deleted: %s", title)
 		},
 	}
 	selected.addFlags(cmd)
-	cmd.Flags().StringVar(&file, "filename", "", "`FILE` with the entry, in place of -kind and -name; - is standard input")
+	cmd.Flags().StringVar(&file, "filename", "", "read the kind and name from the entry in `FILE`; use - for stdin")
 	_ = cmd.MarkFlagFilename("filename", "hcl", "json", "yaml")
-	cas.addFlags(cmd, "`INDEX` for -cas")
+	cas.addFlags(cmd, "expected `INDEX` for -cas")
 	conn = f.ConnectServer(cmd)
 	change = f.Change(cmd, conn)
 	return cmd

@@ -104,7 +104,7 @@ func toPlainValue(v configsource.Value) (any, error) {
 		object := make(map[string]any, len(data))
 		for _, m := range data {
 			if _, duplicate := object[m.Key]; duplicate {
-				return nil, cli.Failf("%s: %s is given twice", m.KeyAt, m.Key)
+				return nil, cli.Failf("%s: %s is set more than once", m.KeyAt, m.Key)
 			}
 			var err error
 			if object[m.Key], err = toPlainValue(m.Value); err != nil {
@@ -124,10 +124,10 @@ func decodeYAML(path string, data []byte) (any, error) {
 		if errors.Is(err, io.EOF) {
 			return nil, cli.Failf("%s is empty", inputDisplayName(path))
 		}
-		return nil, cli.Failf("%s: not valid YAML: %w", inputDisplayName(path), err)
+		return nil, cli.Failf("%s: invalid YAML: %w", inputDisplayName(path), err)
 	}
 	if err := d.Decode(&second); !errors.Is(err, io.EOF) {
-		return nil, cli.Failf("%s contains several documents; write each entry to a file of its own", inputDisplayName(path))
+		return nil, cli.Failf("%s contains multiple documents; put each entry in its own file", inputDisplayName(path))
 	}
 	v, err := normalizeYAML(v)
 	if err != nil {
@@ -141,7 +141,7 @@ func normalizeYAML(v any) (any, error) {
 	var err error
 	switch v := v.(type) {
 	case time.Time:
-		return nil, fmt.Errorf("%s is a date: write it in quotes", v.Format(time.DateOnly))
+		return nil, fmt.Errorf("%s is parsed as a date; put it in quotes", v.Format(time.DateOnly))
 	case []any:
 		for i := range v {
 			if v[i], err = normalizeYAML(v[i]); err != nil {

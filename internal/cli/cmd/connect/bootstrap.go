@@ -70,14 +70,14 @@ func (b *bootstrapConfig) validate() error {
 	for _, name := range []string{"envoy_prometheus_bind_addr", "envoy_stats_bind_addr"} {
 		if addr := b.stringSetting(name); addr != "" {
 			if _, _, err := resolveToIPAndPort(addr); err != nil {
-				return cli.Failf("%s of %s: %w", name, b.id, err)
+				return cli.Failf("%s for proxy %s: %w", name, b.id, err)
 			}
 		}
 	}
 	// Templates insert the value verbatim, so arbitrary text would be an escape hatch without mesh:write.
 	if text := b.stringSetting("envoy_stats_flush_interval"); text != "" {
 		if _, err := time.ParseDuration(text); err != nil {
-			return cli.Failf("envoy_stats_flush_interval of %s: %w", b.id, err)
+			return cli.Failf("envoy_stats_flush_interval for proxy %s: %w", b.id, err)
 		}
 	}
 	_, err := b.buildStatsSinks()
@@ -105,13 +105,13 @@ func (b *bootstrapConfig) buildStatsSinks() ([]any, error) {
 		url := b.stringSetting(s.setting)
 		if name, ok := strings.CutPrefix(url, "$"); ok && !strings.HasPrefix(url, hostIPPlaceholder) {
 			if url, ok = b.lookupEnv(name); !ok {
-				return nil, cli.Failf("%s of %s: the environment variable %s is not set", s.setting, b.id, name)
+				return nil, cli.Failf("%s for proxy %s: environment variable %s is not set", s.setting, b.id, name)
 			}
 		}
 		if strings.Contains(url, hostIPPlaceholder) {
 			host, ok := b.lookupEnv("HOST_IP")
 			if !ok {
-				return nil, cli.Failf("%s of %s: the environment variable HOST_IP is not set", s.setting, b.id)
+				return nil, cli.Failf("%s for proxy %s: environment variable HOST_IP is not set", s.setting, b.id)
 			}
 			url = strings.ReplaceAll(url, hostIPPlaceholder, host)
 		}
@@ -120,7 +120,7 @@ func (b *bootstrapConfig) buildStatsSinks() ([]any, error) {
 		}
 		address, err := parseStatsSinkURL(url, s.setting == dogstatsdURLKey)
 		if err != nil {
-			return nil, cli.Failf("%s of %s: %w", s.setting, b.id, err)
+			return nil, cli.Failf("%s for proxy %s: %w", s.setting, b.id, err)
 		}
 		all = append(all, jsonObject{"name": s.name, "typed_config": jsonObject{
 			"@type": "type.googleapis.com/envoy.config.metrics.v3." + s.message, "address": address,
@@ -137,7 +137,7 @@ func parseStatsSinkURL(url string, allowUnixSocket bool) (jsonObject, error) {
 	}
 	scheme, addr := splitSchemeAndHost(url)
 	if scheme != "udp" {
-		return nil, fmt.Errorf("%q is not a URL such as udp://127.0.0.1:8125", url)
+		return nil, fmt.Errorf("invalid URL %q; expected a URL such as udp://127.0.0.1:8125", url)
 	}
 	host, port, err := resolveToIPAndPort(addr)
 	if err != nil {
@@ -162,7 +162,7 @@ func (b *bootstrapConfig) jsonListSetting(name string) ([]any, error) {
 	}
 	var all []any
 	if err := json.Unmarshal([]byte(text), &all); err != nil {
-		return nil, cli.Failf("%s of %s is not valid JSON: %w", name, b.id, err)
+		return nil, cli.Failf("%s for proxy %s is not valid JSON: %w", name, b.id, err)
 	}
 	return all, nil
 }
@@ -174,7 +174,7 @@ func (b *bootstrapConfig) jsonObjectSetting(name string) (jsonObject, error) {
 	}
 	var one jsonObject
 	if err := json.Unmarshal([]byte(text), &one); err != nil {
-		return nil, cli.Failf("%s of %s is not valid JSON: %w", name, b.id, err)
+		return nil, cli.Failf("%s for proxy %s is not valid JSON: %w", name, b.id, err)
 	}
 	return one, nil
 }

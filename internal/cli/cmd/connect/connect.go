@@ -20,12 +20,12 @@ import (
 
 // NewCommand returns `ctl connect` and its subcommands.
 func NewCommand(f *cli.Factory) *cobra.Command {
-	return cli.Group("connect", "Manage the service mesh", `ctl connect ca get-config
+	return cli.Group("connect", "Run service mesh proxies and manage the mesh CA", `ctl connect ca get-config
 ctl connect ca rotate -dry-run
 ctl connect envoy -sidecar-for web
 ctl connect proxy -sidecar-for web
 ctl connect grpc web`,
-		cli.Group("ca", "Manage the certificate authority", `ctl connect ca get-config > ca.json
+		cli.Group("ca", "Manage the service mesh certificate authority (CA)", `ctl connect ca get-config > ca.json
 ctl connect ca set-config -config-file ca.json
 ctl connect ca rotate`,
 			newCAGetConfigCommand(f), newCASetConfigCommand(f), newCARotateCommand(f)),
@@ -43,9 +43,9 @@ func newCAGetConfigCommand(f *cli.Factory) *cobra.Command {
 	)
 	cmd := &cobra.Command{
 		Use:   "get-config [options]",
-		Short: "Show the certificate authority's configuration",
-		Long: `Show the configuration of the certificate authority as JSON, in the form that
-set-config takes. A private key is never shown; set-config keeps it.`,
+		Short: "Show the CA configuration",
+		Long: `Show the CA configuration as JSON, in the format that set-config accepts. The
+private key is never shown, and set-config preserves it.`,
 		Example: `ctl connect ca get-config
 ctl connect ca get-config > ca.json`,
 		Args: cli.NoArguments,
@@ -94,11 +94,11 @@ func newCASetConfigCommand(f *cli.Factory) *cobra.Command {
 	)
 	cmd := &cobra.Command{
 		Use:   "set-config [options]",
-		Short: "Change the certificate authority's configuration",
-		Long: `Replace the configuration of the certificate authority with that of a JSON file.
-Fields missing from its Config take their defaults. A change of the root certificate
-or of the type or size of its key rotates the root: the old root signs the new one,
-so that clients that trust only the old one keep working.`,
+		Short: "Update the CA configuration",
+		Long: `Replace the CA configuration with the contents of a JSON file. Fields omitted
+from Config are reset to their defaults. Changing the root certificate, key type
+or key size triggers a root rotation. The old root cross-signs the new one, so
+clients that trust only the old root keep working.`,
 		Example: `ctl connect ca get-config > ca.json   # then edit it
 ctl connect ca set-config -config-file ca.json`,
 		Args: cli.NoArguments,
@@ -112,7 +112,7 @@ ctl connect ca set-config -config-file ca.json`,
 			if err != nil {
 				return err
 			}
-			if ok, err := change.Begin("change the certificate authority's configuration"); !ok {
+			if ok, err := change.Begin("update the CA configuration"); !ok {
 				return err
 			}
 			if _, err := client.Connect().CASetConfig(config, conn.WriteOptions(cmd.Context())); err != nil {
@@ -121,8 +121,9 @@ ctl connect ca set-config -config-file ca.json`,
 			return change.Printf("Configuration updated!")
 		},
 	}
-	cmd.Flags().StringVar(&file, "config-file", "", "JSON `FILE` with the configuration; - is standard input")
-	cmd.Flags().BoolVar(&force, "force-without-cross-signing", false, "activate a new root that the old one did not sign: clients that trust only the old root fail until they fetch the new one")
+	cmd.Flags().StringVar(&file, "config-file", "", "JSON `FILE` that contains the CA configuration, or - for stdin")
+	cmd.Flags().BoolVar(&force, "force-without-cross-signing", false, "activate a new root even if the old root has not "+
+		"cross-signed it; clients that trust only the old root fail until they fetch the new one")
 	_ = cmd.MarkFlagFilename("config-file", "json")
 	conn = f.ConnectServer(cmd)
 	change = f.Change(cmd, conn)
@@ -157,7 +158,7 @@ func readCAConfig(f *cli.Factory, file string) (*api.CAConfig, error) {
 		return nil, cli.Failf("Error parsing config file %s: %s; valid fields are Provider, Config, State and ForceWithoutCrossSigning", file, strings.TrimPrefix(err.Error(), "json: "))
 	}
 	if config.Provider == "" {
-		return nil, cli.Failf("Error parsing config file %s: it has no Provider; write \"Provider\": \"consul\"", file)
+		return nil, cli.Failf("Error parsing config file %s: Provider is missing; add \"Provider\": \"consul\"", file)
 	}
 	return &config, nil
 }
@@ -170,22 +171,24 @@ func newCARotateCommand(f *cli.Factory) *cobra.Command {
 	)
 	cmd := &cobra.Command{
 		Use:   "rotate [options]",
-		Short: "Replace the root certificate",
-		Long: `Replace the root certificate without changing the configuration. The old root signs
-the new one, agents request new certificates for their services, and the old root
-stays trusted until the last certificate it signed has expired. In a secondary
-datacenter, this renews its intermediate certificate: replace the root in the primary
-one. Servers of Consul do not support this: they rotate the root only when the
-configuration changes.`,
+		Short: "Rotate the root certificate",
+		Long: `Rotate the root certificate without changing the CA configuration. The old root
+cross-signs the new one, and agents request new leaf certificates for their
+services. The old root remains trusted until the last certificate it signed
+expires.
+
+In a secondary datacenter, this command renews only the intermediate
+certificate; rotate the root in the primary datacenter. Consul servers do not
+support this command: they rotate the root only when the configuration changes.`,
 		Example: `ctl connect ca rotate
-ctl connect ca rotate -force-without-cross-signing   # the old key was stolen`,
+ctl connect ca rotate -force-without-cross-signing   # if the old key leaked`,
 		Args: cli.NoArguments,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			client, err := conn.Client()
 			if err != nil {
 				return err
 			}
-			if ok, err := change.Begin("replace the root certificate"); !ok {
+			if ok, err := change.Begin("rotate the root certificate"); !ok {
 				return err
 			}
 			before, after, err := rotateRootCA(cmd, conn, client, force)
@@ -193,12 +196,14 @@ ctl connect ca rotate -force-without-cross-signing   # the old key was stolen`,
 				return cli.Failf("Error rotating the root certificate: %w", err)
 			}
 			if before == after {
-				return change.Printf("Intermediate certificate renewed!\nThe root is that of the primary datacenter: to replace it, use -datacenter.")
+				return change.Printf("Intermediate certificate renewed!\n" +
+					"The root belongs to the primary datacenter. To rotate it, select that datacenter with -datacenter.")
 			}
 			return change.Printf("Root rotated!\nOld root: %s\nNew root: %s", before, after)
 		},
 	}
-	cmd.Flags().BoolVar(&force, "force-without-cross-signing", false, "do not cross-sign the new root with the old one: clients that trust only the old root fail until they fetch the new one")
+	cmd.Flags().BoolVar(&force, "force-without-cross-signing", false, "do not cross-sign the new root; clients that trust only the "+
+		"old root fail until they fetch the new one")
 	conn = f.ConnectServer(cmd)
 	change = f.Change(cmd, conn)
 	return cmd
@@ -231,7 +236,8 @@ func rotateRootCA(cmd *cobra.Command, conn *cli.Conn, client *api.Client, force 
 		return "", "", err
 	}
 	if newRoots.ActiveRootID == roots.ActiveRootID && activeRootModifyIndex(newRoots) == activeRootModifyIndex(roots) {
-		return "", "", errors.New("the root has not changed: these are servers of Consul, which do not support this; change PrivateKeyType or PrivateKeyBits with set-config instead")
+		return "", "", errors.New("the root has not changed because Consul servers do not support this command; use " +
+			"set-config to change PrivateKeyType or PrivateKeyBits instead")
 	}
 	return roots.ActiveRootID, newRoots.ActiveRootID, nil
 }

@@ -46,12 +46,12 @@ func TestCAConfigCommands(t *testing.T) {
 		{Name: "set-config of nothing", Args: "connect ca set-config", Code: 1, Err: "The -config-file flag is required\n"},
 		{Name: "set-config of no JSON", Args: "connect ca set-config -config-file " + bad, Code: 1, Err: "Error parsing config file " + bad + ": unexpected end of JSON input\n"},
 		{Name: "set-config with a misspelt member", Args: "connect ca set-config -config-file " + misspelled, Code: 1, Err: "Error parsing config file " + misspelled + ": unknown field \"Confg\"; valid fields are Provider, Config, State and ForceWithoutCrossSigning\n"},
-		{Name: "set-config of no provider", Args: "connect ca set-config -config-file " + empty, Code: 1, Err: "Error parsing config file " + empty + ": it has no Provider; write \"Provider\": \"consul\"\n"},
+		{Name: "set-config of no provider", Args: "connect ca set-config -config-file " + empty, Code: 1, Err: "Error parsing config file " + empty + ": Provider is missing; add \"Provider\": \"consul\"\n"},
 		{Name: "set-config of no file", Args: "connect ca set-config -config-file " + dir + "/none", Code: 1, Err: "Error reading config file: open " + dir + "/none: no such file or directory\n"},
 		{
 			Name: "rotate at servers that cannot", Args: "connect ca rotate", Code: 1,
 			Responses: responses{"GET " + configPath: {Body: config}, "GET " + rootsPath: {Body: `{"ActiveRootID":"a"}`}, "PUT " + configPath: {}},
-			Err:       "Error rotating the root certificate: the root has not changed: these are servers of Consul, which do not support this; change PrivateKeyType or PrivateKeyBits with set-config instead\n",
+			Err:       "Error rotating the root certificate: the root has not changed because Consul servers do not support this command; use set-config to change PrivateKeyType or PrivateKeyBits instead\n",
 		},
 	})
 }

@@ -47,16 +47,19 @@ func newEnvoyCommand(f *cli.Factory) *cobra.Command {
 	o := &envoyOptions{f: f}
 	cmd := &cobra.Command{
 		Use:   "envoy [options] [-- ENVOY-OPTIONS]",
-		Short: "Run Envoy as the proxy of a service, or as a gateway",
-		Long: `Run Envoy as the proxy that is registered for a service, or with -gateway as a mesh,
-ingress, terminating or API gateway. It gets its configuration from the agent, which
-needs ports.grpc, and follows every change. All versions of Envoy that know version 3 of its
-API are supported. With -bootstrap, print the configuration with which Envoy starts, and run
-nothing. It contains the token: keep it secret.
+		Short: "Run Envoy as a sidecar proxy or gateway",
+		Long: `Run Envoy as a service's registered sidecar proxy or, with -gateway, as a mesh,
+ingress, terminating or API gateway. Envoy receives its configuration and all
+updates from the agent, which must have ports.grpc set. Any Envoy version that
+implements the v3 API is supported.
 
-With -gateway -register, register the gateway at the agent first. The registration remains
-when Envoy ends, unless -deregister-after-critical is set. An ingress or API gateway has the
-ports of its configuration entry; at -address, Envoy only reports whether it is ready.`,
+With -bootstrap, the command prints the bootstrap configuration instead of
+running Envoy. The output contains the ACL token, so keep it secret.
+
+With -gateway -register, the gateway is first registered with the agent. It
+stays registered after Envoy exits, unless you set -deregister-after-critical.
+Ingress and API gateways listen on the ports in their config entry and use
+-address only for readiness checks.`,
 		Example: `ctl connect envoy -sidecar-for web
 ctl connect envoy -sidecar-for web -- --log-level debug
 ctl connect envoy -gateway=mesh -register -address 10.0.0.7:8443
@@ -64,20 +67,25 @@ ctl connect envoy -sidecar-for web -bootstrap > web.json && envoy -c web.json`,
 		RunE: func(cmd *cobra.Command, args []string) error { return o.run(cmd, args) },
 	}
 	flags := cmd.Flags()
-	flags.StringVar(&o.sidecarFor, "sidecar-for", "", "run the proxy that is registered for the service with this `ID`; default $"+sidecarForEnv)
-	flags.StringVar(&o.proxyID, "proxy-id", "", "run the proxy that is registered with this `ID`; default $"+proxyIDEnv)
+	flags.StringVar(&o.sidecarFor, "sidecar-for", "", "run the sidecar proxy for the service with this `ID`; default $"+sidecarForEnv)
+	flags.StringVar(&o.proxyID, "proxy-id", "", "run the registered proxy with this `ID`; default $"+proxyIDEnv)
 	o.gateway.addFlags(cmd)
-	flags.BoolVar(&o.gateway.register, "register", false, "with -gateway: register the gateway at the agent")
-	flags.StringVar(&o.gateway.service, "service", "", "with -gateway -register: `NAME` of the gateway; default mesh-gateway, ingress-gateway and so on")
-	flags.BoolVar(&o.bootstrap, "bootstrap", false, "print the configuration with which Envoy starts, and run nothing")
-	flags.StringVar(&o.binary, "envoy-binary", "", "`FILE` with Envoy; by default it is searched in $PATH")
-	flags.StringVar(&o.adminBind, "admin-bind", "localhost:19000", "`ADDRESS:PORT` of Envoy's own pages")
-	flags.StringVar(&o.adminLog, "admin-access-log-path", os.DevNull, "`FILE` in which Envoy logs requests to these pages")
-	flags.StringVar(&o.grpcAddr, "grpc-addr", "", "`ADDRESS:PORT` or unix:// path from which Envoy gets its configuration; default $CONSUL_GRPC_ADDR, then ports.grpc of the agent")
-	flags.StringVar(&o.grpcCA, "grpc-ca-file", "", "`FILE` with the certificate authorities of that address; with it Envoy uses TLS; default $CONSUL_GRPC_CACERT")
-	flags.StringVar(&o.grpcCADir, "grpc-ca-path", "", "`DIR` with the certificate authorities of that address, instead of -grpc-ca-file; default $CONSUL_GRPC_CAPATH")
-	flags.StringVar(&o.readyHost, "envoy-ready-bind-address", "", "`ADDRESS` of a page /ready with status 200 once Envoy has its configuration; default 127.0.0.1 if its port is set")
-	flags.IntVar(&o.readyPort, "envoy-ready-bind-port", 0, "`PORT` of that page; 0 disables it")
+	flags.BoolVar(&o.gateway.register, "register", false, "with -gateway: register the gateway with the agent")
+	flags.StringVar(&o.gateway.service, "service", "", "with -gateway -register: service `NAME` of the gateway; default "+
+		"mesh-gateway, ingress-gateway and so on")
+	flags.BoolVar(&o.bootstrap, "bootstrap", false, "print the bootstrap configuration instead of running Envoy")
+	flags.StringVar(&o.binary, "envoy-binary", "", "`PATH` to the Envoy binary; by default, envoy is looked up in $PATH")
+	flags.StringVar(&o.adminBind, "admin-bind", "localhost:19000", "`ADDRESS:PORT` for the Envoy admin interface")
+	flags.StringVar(&o.adminLog, "admin-access-log-path", os.DevNull, "`FILE` for the access log of the Envoy admin interface")
+	flags.StringVar(&o.grpcAddr, "grpc-addr", "", "`ADDRESS:PORT` or unix:// path of the agent's xDS server; default "+
+		"$CONSUL_GRPC_ADDR, then the agent's ports.grpc")
+	flags.StringVar(&o.grpcCA, "grpc-ca-file", "", "CA certificate `FILE` for verifying the xDS server; enables TLS; default "+
+		"$CONSUL_GRPC_CACERT")
+	flags.StringVar(&o.grpcCADir, "grpc-ca-path", "", "`DIR` of CA certificates for verifying the xDS server, instead of "+
+		"-grpc-ca-file; default $CONSUL_GRPC_CAPATH")
+	flags.StringVar(&o.readyHost, "envoy-ready-bind-address", "", "`ADDRESS` for the /ready endpoint, which returns 200 once "+
+		"Envoy is configured; default 127.0.0.1 if the port is set")
+	flags.IntVar(&o.readyPort, "envoy-ready-bind-port", 0, "`PORT` for the /ready endpoint; 0 disables it")
 	_ = cmd.MarkFlagDirname("grpc-ca-path")
 	_ = cmd.MarkFlagFilename("envoy-binary")
 	_ = cmd.MarkFlagFilename("grpc-ca-file")
@@ -96,7 +104,7 @@ func (o *envoyOptions) run(cmd *cobra.Command, args []string) error {
 	switch {
 	case o.gateway.kind != "":
 	case o.gateway.register || o.gateway.service != "":
-		return cli.Usagef(cmd, "-register and -service need -gateway")
+		return cli.Usagef(cmd, "-register and -service require -gateway")
 	case o.sidecarFor == "" && o.proxyID == "":
 		return cli.Failf("No proxy ID specified. One of -proxy-id, -sidecar-for, or -gateway is required")
 	}
@@ -122,7 +130,7 @@ func (o *envoyOptions) run(cmd *cobra.Command, args []string) error {
 	binary := o.binary
 	if binary == "" {
 		if binary, err = exec.LookPath("envoy"); err != nil {
-			return cli.Failf("Couldn't find envoy binary: install Envoy, or name its file with -envoy-binary: %w", err)
+			return cli.Failf("Couldn't find envoy binary: %w. Install Envoy, or specify its path with -envoy-binary", err)
 		}
 	}
 	return execEnvoy(binary, text, args)
@@ -175,7 +183,7 @@ func (o *envoyOptions) buildBootstrapConfig(cmd *cobra.Command, client *api.Clie
 	case api.ServiceKindConnectProxy:
 		b.service = service.Proxy.DestinationServiceName
 	default:
-		return nil, cli.FailKindf(failure.Invalid, "%s is neither the sidecar proxy of a service nor a gateway", id)
+		return nil, cli.FailKindf(failure.Invalid, "%s is not a sidecar proxy or a gateway", id)
 	}
 	switch {
 	case o.readyPort != 0:
@@ -184,7 +192,7 @@ func (o *envoyOptions) buildBootstrapConfig(cmd *cobra.Command, client *api.Clie
 			return nil, cli.Failf("-envoy-ready-bind-address, -envoy-ready-bind-port: %w", err)
 		}
 	case o.readyHost != "":
-		return nil, cli.Failf("-envoy-ready-bind-address needs -envoy-ready-bind-port")
+		return nil, cli.Failf("-envoy-ready-bind-address requires -envoy-ready-bind-port")
 	default:
 		if b.readyAddr, err = o.gateway.readinessAddress(); err != nil {
 			return nil, err
@@ -226,7 +234,7 @@ func (o *envoyOptions) readGRPCCACerts() (string, error) {
 			return "", cli.Failf("%s: %w", flag, err)
 		}
 		if block, _ := pem.Decode(text); block == nil || block.Type != "CERTIFICATE" {
-			return "", cli.Failf("%s: %s contains no certificate in PEM format", flag, name)
+			return "", cli.Failf("%s: no PEM certificate found in %s", flag, name)
 		}
 		all += strings.TrimSpace(string(text)) + "\n"
 	}
@@ -263,14 +271,16 @@ func (o *envoyOptions) configureXDSConnection(b *bootstrapConfig, client *api.Cl
 	if address == "" {
 		self, err := client.Agent().Self()
 		if statusErr, ok := errors.AsType[api.StatusError](err); ok && statusErr.Code == http.StatusForbidden {
-			return cli.Failf("The token may not read the ports of the agent. Name the one for proxies, such as -grpc-addr 127.0.0.1:8502: %w", err)
+			return cli.Failf("The token is not allowed to read the agent's ports; specify the gRPC address, such as "+
+				"-grpc-addr 127.0.0.1:8502: %w", err)
 		}
 		if err != nil {
-			return cli.Failf("Error reading the ports of the agent: %w", err)
+			return cli.Failf("Error reading the agent's ports: %w", err)
 		}
 		port, encrypted := selectGRPCPort(self["xDS"], b.caPEM != "")
 		if port == 0 {
-			return cli.FailKindf(failure.Unsupported, "the agent does not configure proxies: set ports.grpc in its configuration, usually to 8502, and restart it")
+			return cli.FailKindf(failure.Unsupported, "the agent's xDS server is disabled; set ports.grpc in the agent "+
+				"configuration (usually to 8502) and restart the agent")
 		}
 		if encrypted && b.caPEM == "" && httpCAFile != "" {
 			text, err := os.ReadFile(httpCAFile)
@@ -284,7 +294,7 @@ func (o *envoyOptions) configureXDSConnection(b *bootstrapConfig, client *api.Cl
 			// so require an agent's SPIFFE ID.
 			roots, _, err := client.Agent().ConnectCARoots(nil)
 			if err != nil {
-				return cli.Failf("Error reading the certificate authorities of the agent: %w", err)
+				return cli.Failf("Error reading the CA roots from the agent: %w", err)
 			}
 			b.agentSPIFFEPrefix = "spiffe://" + roots.TrustDomain + "/agent/"
 			for _, r := range roots.Roots {
@@ -295,7 +305,7 @@ func (o *envoyOptions) configureXDSConnection(b *bootstrapConfig, client *api.Cl
 	}
 	if rest, ok := strings.CutPrefix(address, "https://"); ok {
 		if address = rest; b.caPEM == "" {
-			return cli.Failf("-grpc-addr: https:// needs -grpc-ca-file")
+			return cli.Failf("-grpc-addr: https:// requires -grpc-ca-file")
 		}
 	}
 	address = strings.TrimPrefix(address, "http://")
@@ -353,7 +363,7 @@ func resolveToIPAndPort(address string) (ip string, port int, err error) {
 		return "", 0, err
 	}
 	if port, err = strconv.Atoi(text); err != nil || port < 1 || port > 65535 {
-		return "", 0, fmt.Errorf("%q is not a port", text)
+		return "", 0, fmt.Errorf("invalid port %q", text)
 	}
 	if host == "" || strings.EqualFold(host, "localhost") {
 		return "127.0.0.1", port, nil
@@ -366,7 +376,7 @@ func resolveToIPAndPort(address string) (ip string, port int, err error) {
 		return "", 0, err
 	}
 	if len(all) == 0 {
-		return "", 0, errors.New(host + " has no address")
+		return "", 0, errors.New(host + " does not resolve to an IP address")
 	}
 	if i := slices.IndexFunc(all, func(ip net.IP) bool { return ip.To4() != nil }); i >= 0 {
 		return all[i].String(), port, nil

@@ -200,8 +200,8 @@ func TestBootstrapTemplate(t *testing.T) {
 	for template, want := range map[string]string{
 		`{{ if .AgentTLS }}1{{ else }}"{{ .GRPC.AgentPort }}{{ .AgentSocket }}"{{ end }}`: "\"8502\"\n",
 		`{"a":{{ .Nope }}}`: "can't evaluate field Nope",
-		`{{`:                "envoy_bootstrap_json_tpl of web-proxy: template: ",
-		`{"a":}`:            "envoy_bootstrap_json_tpl of web-proxy does not result in valid JSON: ",
+		`{{`:                "envoy_bootstrap_json_tpl for proxy web-proxy: template: ",
+		`{"a":}`:            "envoy_bootstrap_json_tpl for proxy web-proxy does not produce valid JSON: ",
 	} {
 		if r := run(template, ""); !strings.Contains(r.Out+r.Err, want) {
 			t.Errorf("the template %s results in %s%s, want %s", template, r.Out, r.Err, want)
@@ -300,24 +300,24 @@ func TestEnvoyFailures(t *testing.T) {
 		{
 			Name: "a token that may not read the port", Args: "connect envoy -proxy-id web-proxy -bootstrap", Code: 1,
 			Responses: responses{"GET " + sidecarPath: {Body: sidecar}, "GET " + selfPath: {Status: 403, Body: "Permission denied"}},
-			Err:       "The token may not read the ports of the agent. Name the one for proxies, such as -grpc-addr 127.0.0.1:8502: ",
+			Err:       "The token is not allowed to read the agent's ports; specify the gRPC address, such as -grpc-addr 127.0.0.1:8502: ",
 		},
 		{
 			Name: "an agent without the port", Args: "connect envoy -proxy-id web-proxy -bootstrap", Code: 1, Responses: envoyResponses(sidecar, `{}`),
-			Err: "the agent does not configure proxies: set ports.grpc in its configuration, usually to 8502, and restart it\n",
+			Err: "the agent's xDS server is disabled; set ports.grpc in the agent configuration (usually to 8502) and restart the agent\n",
 		},
 		{
 			Name: "invalid JSON in a setting", Args: "connect envoy -proxy-id web-proxy -bootstrap", Code: 1, Responses: envoyResponses(bad, plainPort),
-			Err: "envoy_tracing_json of web-proxy is not valid JSON",
+			Err: "envoy_tracing_json for proxy web-proxy is not valid JSON",
 		},
 		{
 			Name: "an unset variable", Args: "connect envoy -proxy-id web-proxy -bootstrap", Code: 1,
 			Responses: envoyResponses(strings.Replace(sidecar, `"Config":{}`, `"Config":{"envoy_statsd_url":"$NOT_SET"}`, 1), plainPort),
-			Err:       "envoy_statsd_url of web-proxy: the environment variable NOT_SET is not set\n",
+			Err:       "envoy_statsd_url for proxy web-proxy: environment variable NOT_SET is not set\n",
 		},
 		{
 			Name: "a file without a certificate", Args: "connect envoy -proxy-id web-proxy -bootstrap -grpc-ca-file /dev/null", Code: 1,
-			Responses: envoyResponses(sidecar, plainPort), Err: "-grpc-ca-file: /dev/null contains no certificate in PEM format\n",
+			Responses: envoyResponses(sidecar, plainPort), Err: "-grpc-ca-file: no PEM certificate found in /dev/null\n",
 		},
 		{
 			Name: "no Envoy", Args: "connect envoy -proxy-id web-proxy -envoy-binary /does/not/exist", Code: 1, Responses: envoyResponses(sidecar, plainPort),

@@ -45,11 +45,15 @@ const defaultGatewayPort = 8443
 func (g *gatewayOptions) addFlags(cmd *cobra.Command) {
 	flags := cmd.Flags()
 	flags.StringVar(&g.kind, "gateway", "", "run a gateway of this `KIND`: mesh, ingress, terminating or api")
-	flags.StringVar(&g.address, "address", "", "with -gateway -register: `ADDRESS:PORT` at which others reach the gateway; a go-sockaddr template is possible")
-	flags.StringVar(&g.wanAddress, "wan-address", "", "with -gateway -register: `ADDRESS:PORT` for other datacenters")
-	flags.StringArrayVar(&g.bindAddresses, "bind-address", nil, "with -gateway -register: accept connections at `NAME=ADDRESS:PORT` instead of -address; can be repeated")
-	flags.BoolVar(&g.exposeServers, "expose-servers", false, "with -gateway=mesh -register: pass connections between the servers of datacenters on, which needs servers of Consul")
-	flags.DurationVar(&g.deregisterAfter, "deregister-after-critical", 0, "with -gateway -register: deregister the gateway after its check has failed for this `TIME`, such as 6h; at least 1m")
+	flags.StringVar(&g.address, "address", "", "with -gateway -register: `ADDRESS:PORT` to advertise for the gateway; accepts "+
+		"a go-sockaddr template")
+	flags.StringVar(&g.wanAddress, "wan-address", "", "with -gateway -register: `ADDRESS:PORT` to advertise to other datacenters")
+	flags.StringArrayVar(&g.bindAddresses, "bind-address", nil, "with -gateway -register: listen on `NAME=ADDRESS:PORT` "+
+		"instead of -address; can be repeated")
+	flags.BoolVar(&g.exposeServers, "expose-servers", false, "with -gateway=mesh -register: route WAN federation through this "+
+		"gateway (Consul servers only)")
+	flags.DurationVar(&g.deregisterAfter, "deregister-after-critical", 0, "with -gateway -register: deregister the gateway once its "+
+		"health check has been critical for `DURATION`, such as 6h; minimum 1m")
 	_ = cmd.RegisterFlagCompletionFunc("gateway", cobra.FixedCompletions(slices.Sorted(maps.Keys(gatewayKinds)), cobra.ShellCompDirectiveNoFileComp))
 }
 
@@ -58,19 +62,21 @@ func (g *gatewayOptions) validateFlags(cmd *cobra.Command) error {
 	kind, known := gatewayKinds[g.kind]
 	switch {
 	case g.kind == "" && (g.address != "" || g.wanAddress != "" || len(g.bindAddresses) > 0 || g.exposeServers || g.deregisterAfter != 0):
-		return cli.Usagef(cmd, "-address, -wan-address, -bind-address, -expose-servers and -deregister-after-critical need -gateway")
+		return cli.Usagef(cmd, "-address, -wan-address, -bind-address, -expose-servers and -deregister-after-critical require -gateway")
 	case g.kind == "":
 		return nil
 	case cmd.Flags().Changed("sidecar-for"):
-		return cli.Usagef(cmd, "-gateway and -sidecar-for exclude each other")
+		return cli.Usagef(cmd, "-gateway and -sidecar-for are mutually exclusive")
 	case !known:
 		return cli.Usagef(cmd, "-gateway must be mesh, ingress, terminating or api, not %q", g.kind)
 	case !g.register && (g.service != "" || g.wanAddress != "" || len(g.bindAddresses) > 0 || g.exposeServers || g.deregisterAfter != 0):
-		return cli.Usagef(cmd, "-service, -wan-address, -bind-address, -expose-servers and -deregister-after-critical need -register; otherwise the registration contains these settings")
+		return cli.Usagef(cmd, "-service, -wan-address, -bind-address, -expose-servers and -deregister-after-critical require "+
+			"-register; without it, these settings come from the existing registration")
 	case g.exposeServers && kind != api.ServiceKindMeshGateway:
-		return cli.Usagef(cmd, "-expose-servers needs -gateway=mesh")
+		return cli.Usagef(cmd, "-expose-servers requires -gateway=mesh")
 	case len(g.bindAddresses) > 0 && g.usesConfigEntryPorts():
-		return cli.Usagef(cmd, "-bind-address needs -gateway=mesh or -gateway=terminating: the configuration entry of the gateway selects its ports")
+		return cli.Usagef(cmd, "-bind-address requires -gateway=mesh or -gateway=terminating; other gateways listen on the "+
+			"ports in their config entry")
 	}
 	return nil
 }
@@ -95,7 +101,7 @@ func (g *gatewayOptions) buildRegistration(id string) (*api.AgentServiceRegistra
 			return nil, cli.Failf("-wan-address %s: %w", g.wanAddress, err)
 		}
 		if host == "" {
-			return nil, cli.Failf("-wan-address %s: it needs an address that other datacenters reach", g.wanAddress)
+			return nil, cli.Failf("-wan-address %s: specify an address that other datacenters can reach", g.wanAddress)
 		}
 		r.TaggedAddresses = map[string]api.ServiceAddress{"wan": {Address: host, Port: port}}
 	}
@@ -104,7 +110,7 @@ func (g *gatewayOptions) buildRegistration(id string) (*api.AgentServiceRegistra
 		for _, text := range g.bindAddresses {
 			name, address, ok := strings.Cut(text, "=")
 			if !ok || name == "" {
-				return nil, cli.Failf("-bind-address %s: it must have the form NAME=ADDRESS:PORT", text)
+				return nil, cli.Failf("-bind-address %s: expected NAME=ADDRESS:PORT", text)
 			}
 			host, port, err := expandAddressTemplate(address)
 			if err != nil {
@@ -129,11 +135,11 @@ func (g *gatewayOptions) checkExposeServersSupport(client *api.Client) error {
 	}
 	self, err := client.Agent().Self()
 	if err != nil {
-		return cli.Failf("Error reading the version of the agent, on which -expose-servers depends: %w", err)
+		return cli.Failf("Error checking whether the agent supports -expose-servers: %w", err)
 	}
 	if self["Config"]["CtlVersion"] != nil {
-		return cli.FailKindf(failure.Unsupported, "-expose-servers: only servers of Consul connect to other datacenters through mesh gateways. "+
-			"Let the servers of ctl reach each other directly, or make separate clusters and peer them")
+		return cli.FailKindf(failure.Unsupported, "-expose-servers: WAN federation through mesh gateways requires Consul "+
+			"servers. Connect the ctl servers to each other directly, or run separate clusters with cluster peering")
 	}
 	return nil
 }
@@ -164,11 +170,12 @@ func (g *gatewayOptions) findRegisteredID(client *api.Client) (string, error) {
 	slices.Sort(ids)
 	switch len(ids) {
 	case 0:
-		return "", cli.FailKindf(failure.NotFound, "No %s registered at this agent, or the token may not read it. To register one, use -register", gatewayKinds[g.kind])
+		return "", cli.FailKindf(failure.NotFound, "No %s is registered with this agent, or the token is not allowed to read "+
+			"it. Use -register to register one", gatewayKinds[g.kind])
 	case 1:
 		return ids[0], nil
 	default:
-		return "", cli.Failf("More than one %s registered at this agent. Start the proxy with -proxy-id and one of the following IDs: %s", gatewayKinds[g.kind], strings.Join(ids, ", "))
+		return "", cli.Failf("More than one %s is registered with this agent. Start the proxy with -proxy-id and one of the following IDs: %s", gatewayKinds[g.kind], strings.Join(ids, ", "))
 	}
 }
 

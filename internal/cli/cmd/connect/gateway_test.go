@@ -66,50 +66,50 @@ func TestRegisterGateway(t *testing.T) {
 
 func TestGatewayFlags(t *testing.T) {
 	usage := func(command, text string) string {
-		return text + "\n\nUsage: ctl connect " + command + "\nRun `ctl connect " + strings.Fields(command)[0] + " -h` for examples and options.\n"
+		return text + "\n\nUsage: ctl connect " + command + "\nRun `ctl connect " + strings.Fields(command)[0] + " -h` for examples and flags.\n"
 	}
 	envoy := func(text string) string { return usage("envoy [options] [-- ENVOY-OPTIONS]", text) }
 	proxy := func(text string) string { return usage("proxy [options]", text) }
 	two := responses{"GET /v1/agent/services": {Body: `{"a":{"ID":"a","Kind":"mesh-gateway"},"b":{"ID":"b","Kind":"mesh-gateway"}}`}}
-	const settings = "-service, -wan-address, -bind-address, -expose-servers and -deregister-after-critical need -register; otherwise the registration contains these settings"
+	const settings = "-service, -wan-address, -bind-address, -expose-servers and -deregister-after-critical require -register; without it, these settings come from the existing registration"
 	clitest.Check(t, NewCommand, []clitest.Case{
 		{Name: "an unknown kind", Args: "connect envoy -gateway=x", Code: 1, Err: envoy(`-gateway must be mesh, ingress, terminating or api, not "x"`)},
-		{Name: "no kind", Args: "connect envoy -register", Code: 1, Err: envoy("-register and -service need -gateway")},
+		{Name: "no kind", Args: "connect envoy -register", Code: 1, Err: envoy("-register and -service require -gateway")},
 		{
 			Name: "an address without a gateway", Args: "connect envoy -sidecar-for web -address :1", Code: 1,
-			Err: envoy("-address, -wan-address, -bind-address, -expose-servers and -deregister-after-critical need -gateway"),
+			Err: envoy("-address, -wan-address, -bind-address, -expose-servers and -deregister-after-critical require -gateway"),
 		},
-		{Name: "a sidecar as a gateway", Args: "connect envoy -gateway=mesh -sidecar-for web", Code: 1, Err: envoy("-gateway and -sidecar-for exclude each other")},
+		{Name: "a sidecar as a gateway", Args: "connect envoy -gateway=mesh -sidecar-for web", Code: 1, Err: envoy("-gateway and -sidecar-for are mutually exclusive")},
 		{Name: "settings without registration", Args: "connect envoy -gateway=mesh -wan-address :1", Code: 1, Err: envoy(settings)},
 		{
 			Name: "addresses of an ingress gateway", Args: "connect envoy -gateway=ingress -register -bind-address a=:1", Code: 1,
-			Err: envoy("-bind-address needs -gateway=mesh or -gateway=terminating: the configuration entry of the gateway selects its ports"),
+			Err: envoy("-bind-address requires -gateway=mesh or -gateway=terminating; other gateways listen on the ports in their config entry"),
 		},
 		{Name: "an invalid template", Args: "connect envoy -gateway=mesh -register -address {{x}}:1", Code: 1, Err: `-address {{x}}:1: address template "{{x}}:1": template: address:1: function "x" not defined` + "\n"},
 		{
 			Name: "an unnamed address", Args: "connect envoy -gateway=mesh -register -bind-address :1", Code: 1,
-			Err: "-bind-address :1: it must have the form NAME=ADDRESS:PORT\n",
+			Err: "-bind-address :1: expected NAME=ADDRESS:PORT\n",
 		},
 		{
 			Name: "a WAN address without a host", Args: "connect envoy -gateway=mesh -register -wan-address :1", Code: 1,
-			Err: "-wan-address :1: it needs an address that other datacenters reach\n",
+			Err: "-wan-address :1: specify an address that other datacenters can reach\n",
 		},
 		{
 			Name: "servers of ctl", Args: "connect envoy -gateway=mesh -register -expose-servers", Code: 1, Responses: responses{"GET /v1/agent/self": {Body: `{"Config":{"CtlVersion":"1.0"}}`}},
-			Err: "-expose-servers: only servers of Consul connect to other datacenters through mesh gateways. Let the servers of ctl reach each other directly, or make separate clusters and peer them\n",
+			Err: "-expose-servers: WAN federation through mesh gateways requires Consul servers. Connect the ctl servers to each other directly, or run separate clusters with cluster peering\n",
 		},
 		{
 			Name: "no gateway", Args: "connect envoy -gateway=ingress", Code: 1, Responses: two,
-			Err: "No ingress-gateway registered at this agent, or the token may not read it. To register one, use -register\n",
+			Err: "No ingress-gateway is registered with this agent, or the token is not allowed to read it. Use -register to register one\n",
 		},
 		{
 			Name: "several gateways", Args: "connect proxy -gateway=mesh", Code: 1, Responses: two,
-			Err: "More than one mesh-gateway registered at this agent. Start the proxy with -proxy-id and one of the following IDs: a, b\n",
+			Err: "More than one mesh-gateway is registered with this agent. Start the proxy with -proxy-id and one of the following IDs: a, b\n",
 		},
-		{Name: "an API gateway without Envoy", Args: "connect proxy -gateway=api", Code: 1, Err: proxy("the built-in proxy cannot be an API gateway: use ctl connect envoy -gateway=api")},
+		{Name: "an API gateway without Envoy", Args: "connect proxy -gateway=api", Code: 1, Err: proxy("the built-in proxy cannot run as an API gateway; use `ctl connect envoy -gateway=api`")},
 		{
 			Name: "flags of sidecars", Args: "connect proxy -gateway=mesh -listen :1", Code: 1,
-			Err: proxy("-upstream, -listen, -service-addr and -register-id are not for gateways; select the address with -address"),
+			Err: proxy("-upstream, -listen, -service-addr and -register-id cannot be used with -gateway; use -address to set the gateway address"),
 		},
 	})
 }

@@ -36,27 +36,30 @@ func newGRPCCommand(f *cli.Factory) *cobra.Command {
 	o := &grpcOptions{f: f}
 	cmd := &cobra.Command{
 		Use:   "grpc [options] NAME",
-		Short: "Connect the gRPC programs of a service without a proxy",
-		Long: `Let gRPC programs call other services as xds:///SERVICE, and receive such calls, with
-mutual TLS and intentions but without a proxy. NAME is the service to which the programs
-belong. They need the environment variable GRPC_XDS_BOOTSTRAP, which the command prints.
+		Short: "Connect gRPC applications to the mesh without a proxy",
+		Long: `Connect gRPC applications to the service mesh without a sidecar proxy. The
+applications dial upstreams as xds:///SERVICE and accept inbound requests,
+secured by mTLS and intentions. NAME is the service they belong to. Start them
+with the GRPC_XDS_BOOTSTRAP environment variable that this command prints.
 
-The command renews the certificates of the programs, and sends them all changes of
-instances, intentions and configuration entries, until it is interrupted. Without it,
-running programs keep the last state, until their certificate expires.`,
+The command runs until interrupted. It renews the applications' certificates and
+sends them updates to service instances, intentions and config entries. If it
+stops, running applications use their last known configuration until their
+certificate expires.`,
 		Example: `ctl connect grpc web
 ctl connect grpc -dir /run/web web`,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if len(args) != 1 || args[0] == "" {
-				return cli.Usagef(cmd, "one argument is required: the name of the service to which the programs belong")
+				return cli.Usagef(cmd, "expected one argument: the name of the applications' service")
 			}
 			return o.run(cmd, args[0])
 		},
 	}
 	flags := cmd.Flags()
-	flags.StringVar(&o.dir, "dir", "", "write the files of the programs to `DIR`; default $XDG_RUNTIME_DIR/ctl/grpc/NAME, and for root /run/ctl/grpc/NAME")
-	flags.StringVar(&o.logLevel, "log-level", "INFO", "lowest `LEVEL` to log: trace, debug, info, warn or error")
-	flags.BoolVar(&o.logJSON, "log-json", false, "write the log as JSON")
+	flags.StringVar(&o.dir, "dir", "", "write the bootstrap and certificate files to `DIR`; default "+
+		"$XDG_RUNTIME_DIR/ctl/grpc/NAME, or /run/ctl/grpc/NAME for root")
+	flags.StringVar(&o.logLevel, "log-level", "INFO", "log `LEVEL`: trace, debug, info, warn or error")
+	flags.BoolVar(&o.logJSON, "log-json", false, "write logs as JSON")
 	_ = cmd.MarkFlagDirname("dir")
 	o.conn = f.Connect(cmd)
 	return cmd
@@ -71,7 +74,7 @@ func (o *grpcOptions) resolveOutputDir(cmd *cobra.Command, service string) (prox
 			parent = "/run"
 		}
 		if parent == "" {
-			return "", cli.Usagef(cmd, "-dir is required, because XDG_RUNTIME_DIR is not set")
+			return "", cli.Usagef(cmd, "-dir is required when XDG_RUNTIME_DIR is not set")
 		}
 		dir = filepath.Join(parent, "ctl", "grpc", service)
 	}
@@ -89,7 +92,7 @@ func (o *grpcOptions) run(cmd *cobra.Command, service string) error {
 	}
 	logs, err := logging.Open(logging.Config{Level: o.logLevel, JSON: o.logJSON, Console: o.f.Streams.Err})
 	if err != nil {
-		return cli.Failf("Error setting up the log: %w", err)
+		return cli.Failf("Error setting up logging: %w", err)
 	}
 	ctx, stop := signal.NotifyContext(cmd.Context(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
@@ -100,7 +103,7 @@ func (o *grpcOptions) run(cmd *cobra.Command, service string) error {
 func (o *grpcOptions) serveXDS(ctx context.Context, dir proxyless.Directory, service string, log *slog.Logger) error {
 	ln, err := dir.Listen()
 	if err != nil {
-		return cli.Failf("Error preparing the directory for the programs: %w", err)
+		return cli.Failf("Error preparing the output directory: %w", err)
 	}
 	w := proxycfg.New(proxycfg.Config{
 		API:          client.New(o.conn.Transport()),
@@ -130,10 +133,10 @@ func (o *grpcOptions) keepCertFilesCurrent(ctx context.Context, dir proxyless.Di
 		case s != nil:
 			err := dir.WriteFiles(s)
 			if err != nil && !running {
-				return cli.Failf("Error writing the files of the programs: %w", err)
+				return cli.Failf("Error writing the bootstrap and certificate files: %w", err)
 			}
 			if err != nil {
-				log.Error("the certificates of the programs cannot be renewed; will retry", logging.KeyError, err, "valid_until", s.Leaf.Certificate.Leaf.NotAfter)
+				log.Error("failed to renew application certificates, will retry", logging.KeyError, err, "valid_until", s.Leaf.Certificate.Leaf.NotAfter)
 				retry = time.After(retryInterval)
 			}
 			if !running {

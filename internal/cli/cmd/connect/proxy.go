@@ -45,18 +45,19 @@ func newProxyCommand(f *cli.Factory) *cobra.Command {
 	o := &proxyOptions{f: f}
 	cmd := &cobra.Command{
 		Use:   "proxy [options]",
-		Short: "Run the built-in proxy of a service",
-		Long: `Run a proxy that connects a service to others with mutual TLS, until the command is
-interrupted. Its settings are those of the registration: the command follows them, and
-the intentions, certificates and instances of the called services. If the agent cannot
-be reached, it continues with those that it read last.
+		Short: "Run the built-in sidecar proxy or gateway",
+		Long: `Run the built-in proxy, which connects a service to the mesh over mTLS, until
+interrupted. The proxy is configured by its service registration, and picks up
+changes to the registration, intentions, certificates and upstream instances. If
+the agent is unreachable, it keeps running with its last known configuration.
 
-With -gateway or -proxy-id, it is also a mesh gateway, a terminating gateway, or an ingress
-gateway for TCP. HTTP at an ingress gateway needs ctl connect envoy. With -register, the
-gateway is registered at the agent until the command ends.
+With -gateway or -proxy-id, the proxy can also run as a mesh gateway, a
+terminating gateway or a TCP ingress gateway. For HTTP ingress, use "ctl connect
+envoy". With -register, the gateway is registered with the agent until the
+command exits.
 
-With -service, the proxy needs no registration, for example to reach a service from
-a workstation.`,
+With -service, the proxy runs without a registration. This is useful for
+reaching a service from a workstation.`,
 		Example: `ctl connect proxy -sidecar-for web
 ctl connect proxy -service me -upstream db:5432   # db at 127.0.0.1:5432
 ctl connect proxy -service db -service-addr 127.0.0.1:5432 -listen :21000
@@ -65,18 +66,20 @@ ctl connect proxy -gateway=mesh -register -address 10.0.0.7:8443`,
 		RunE: func(cmd *cobra.Command, _ []string) error { return o.run(cmd) },
 	}
 	flags := cmd.Flags()
-	flags.StringVar(&o.sidecarFor, "sidecar-for", "", "run the proxy that is registered for the service with this `ID`; default $"+sidecarForEnv)
-	flags.StringVar(&o.proxyID, "proxy-id", "", "run the proxy that is registered with this `ID`; default $"+proxyIDEnv)
-	flags.StringVar(&o.service, "service", "", "run a proxy that is not registered, as the service `NAME`; with -gateway -register: name of the gateway")
-	flags.StringArrayVar(&o.upstreams, "upstream", nil, "with -service: make a service available at a local port, as `NAME:PORT`; can be repeated")
-	flags.StringVar(&o.listen, "listen", "", "with -service: accept connections of other proxies at `ADDRESS:PORT`")
-	flags.StringVar(&o.serviceAddr, "service-addr", "", "with -listen: pass these connections to the application at `ADDRESS:PORT`")
-	flags.BoolVar(&o.register, "register", false, "with -listen or -gateway: register the proxy at the agent until the command ends")
-	flags.StringVar(&o.registerID, "register-id", "", "with -register: `SUFFIX` for the id of the registration, if the agent has several")
+	flags.StringVar(&o.sidecarFor, "sidecar-for", "", "run the sidecar proxy for the service with this `ID`; default $"+sidecarForEnv)
+	flags.StringVar(&o.proxyID, "proxy-id", "", "run the registered proxy with this `ID`; default $"+proxyIDEnv)
+	flags.StringVar(&o.service, "service", "", "run an unregistered proxy for the service `NAME`; with -gateway -register: "+
+		"service name of the gateway")
+	flags.StringArrayVar(&o.upstreams, "upstream", nil, "with -service: expose an upstream on a local port, as `NAME:PORT`; can be repeated")
+	flags.StringVar(&o.listen, "listen", "", "with -service: listen for inbound mesh connections on `ADDRESS:PORT`")
+	flags.StringVar(&o.serviceAddr, "service-addr", "", "with -listen: forward inbound connections to the application at `ADDRESS:PORT`")
+	flags.BoolVar(&o.register, "register", false, "with -listen or -gateway: register the proxy with the agent until the command exits")
+	flags.StringVar(&o.registerID, "register-id", "", "with -register: `SUFFIX` for the service ID, to distinguish multiple "+
+		"proxies on one agent")
 	o.gateway.addFlags(cmd)
-	flags.StringVar(&o.logLevel, "log-level", "INFO", "lowest `LEVEL` to log: trace, debug, info, warn or error")
-	flags.BoolVar(&o.logJSON, "log-json", false, "write the log as JSON")
-	flags.StringVar(&o.pprofAddr, "pprof-addr", "", "serve profiles of the process at `ADDRESS:PORT`, for go tool pprof")
+	flags.StringVar(&o.logLevel, "log-level", "INFO", "log `LEVEL`: trace, debug, info, warn or error")
+	flags.BoolVar(&o.logJSON, "log-json", false, "write logs as JSON")
+	flags.StringVar(&o.pprofAddr, "pprof-addr", "", "serve pprof profiles on `ADDRESS:PORT`")
 	o.conn = f.Connect(cmd)
 	return cmd
 }
@@ -97,7 +100,7 @@ func (o *proxyOptions) run(cmd *cobra.Command) error {
 	}
 	logs, err := logging.Open(logging.Config{Level: o.logLevel, JSON: o.logJSON, Console: o.f.Streams.Out})
 	if err != nil {
-		return cli.Failf("Error setting up the log: %w", err)
+		return cli.Failf("Error setting up logging: %w", err)
 	}
 	log := logs.Logger().With(logging.KeyComponent, "proxy")
 	ctx, stop := signal.NotifyContext(cmd.Context(), os.Interrupt, syscall.SIGTERM)
@@ -106,7 +109,7 @@ func (o *proxyOptions) run(cmd *cobra.Command) error {
 	if o.pprofAddr != "" {
 		wait, err := startPprofServer(ctx, o.pprofAddr)
 		if err != nil {
-			return errors.Join(cli.Failf("Error opening -pprof-addr: %w", err), logs.Close())
+			return errors.Join(cli.Failf("Error listening on -pprof-addr: %w", err), logs.Close())
 		}
 		defer wait()
 	}
@@ -186,9 +189,10 @@ func (o *proxyOptions) adHocProxyFromFlags(cmd *cobra.Command) (*proxycfg.Regist
 	switch {
 	case o.gateway.kind == "":
 	case others:
-		return nil, cli.Usagef(cmd, "-upstream, -listen, -service-addr and -register-id are not for gateways; select the address with -address")
+		return nil, cli.Usagef(cmd, "-upstream, -listen, -service-addr and -register-id cannot be used with -gateway; use "+
+			"-address to set the gateway address")
 	case o.gateway.kind == "api":
-		return nil, cli.Usagef(cmd, "the built-in proxy cannot be an API gateway: use ctl connect envoy -gateway=api")
+		return nil, cli.Usagef(cmd, "the built-in proxy cannot run as an API gateway; use `ctl connect envoy -gateway=api`")
 	default:
 		return nil, nil
 	}
@@ -200,17 +204,18 @@ func (o *proxyOptions) adHocProxyFromFlags(cmd *cobra.Command) (*proxycfg.Regist
 	}
 	switch {
 	case selected != 1:
-		return nil, cli.Usagef(cmd, "exactly one of -sidecar-for, -proxy-id, -service and -gateway is required")
+		return nil, cli.Usagef(cmd, "exactly one of -sidecar-for, -proxy-id, -service or -gateway is required")
 	case o.service == "" && (others || o.register):
-		return nil, cli.Usagef(cmd, "-upstream, -listen, -service-addr and -register are only for -service; otherwise the registration contains these settings")
+		return nil, cli.Usagef(cmd, "-upstream, -listen, -service-addr and -register require -service; without it, these "+
+			"settings come from the existing registration")
 	case o.service == "":
 		return nil, nil
 	case (o.listen == "") != (o.serviceAddr == ""):
-		return nil, cli.Usagef(cmd, "-listen and -service-addr belong together")
+		return nil, cli.Usagef(cmd, "-listen and -service-addr must be used together")
 	case o.listen == "" && len(o.upstreams) == 0:
-		return nil, cli.Usagef(cmd, "-service needs -upstream, or -listen and -service-addr")
+		return nil, cli.Usagef(cmd, "-service requires -upstream, or -listen and -service-addr")
 	case o.register && o.listen == "", o.registerID != "" && !o.register:
-		return nil, cli.Usagef(cmd, "-register needs -listen, and -register-id needs -register")
+		return nil, cli.Usagef(cmd, "-register requires -listen, and -register-id requires -register")
 	}
 	name := o.service + "-proxy"
 	r := &proxycfg.Registration{ID: name, Service: name, Kind: api.KindConnectProxy}
@@ -236,7 +241,7 @@ func (o *proxyOptions) adHocProxyFromFlags(cmd *cobra.Command) (*proxycfg.Regist
 		}
 		host, port, err := parseListenAddress(address)
 		if err != nil || name == "" {
-			return nil, cli.Usagef(cmd, "-upstream %s: it must have the form NAME:PORT or NAME:ADDRESS:PORT, such as db:5432", text)
+			return nil, cli.Usagef(cmd, "-upstream %s: expected NAME:PORT or NAME:ADDRESS:PORT, such as db:5432", text)
 		}
 		r.Proxy.Upstreams = append(r.Proxy.Upstreams, proxycfg.UpstreamSettings{DestinationName: name, LocalBindAddress: host, LocalBindPort: port})
 	}
@@ -247,7 +252,7 @@ func (o *proxyOptions) adHocProxyFromFlags(cmd *cobra.Command) (*proxycfg.Regist
 func parseListenAddress(text string) (host string, port int, err error) {
 	host, number, err := net.SplitHostPort(text)
 	if err != nil {
-		return "", 0, errors.New("it must have the form ADDRESS:PORT")
+		return "", 0, errors.New("expected ADDRESS:PORT")
 	}
 	if port, err = strconv.Atoi(number); err != nil || port < 1 || port > 65535 {
 		return "", 0, errors.New("the port must be a number from 1 to 65535")
@@ -288,7 +293,7 @@ func (r *registrar) heartbeatThenDeregister(ctx context.Context) {
 			ctx, stop := context.WithTimeout(context.WithoutCancel(ctx), deregisterTimeout)
 			defer stop()
 			if err := r.agent.ServiceDeregisterOpts(r.service.ID, new(consulapi.QueryOptions).WithContext(ctx)); err != nil {
-				r.log.Warn("the registration of the proxy cannot be removed; its check will fail soon", logging.KeyError, err)
+				r.log.Warn("failed to deregister proxy; its health check will fail soon", logging.KeyError, err)
 			}
 			return
 		}
@@ -297,7 +302,7 @@ func (r *registrar) heartbeatThenDeregister(ctx context.Context) {
 			err = r.register(ctx)
 		}
 		if err != nil && !failing && ctx.Err() == nil {
-			r.log.Warn("the check of the proxy cannot be renewed; will retry", logging.KeyError, err)
+			r.log.Warn("failed to update proxy health check, will retry", logging.KeyError, err)
 		}
 		failing = err != nil
 	}

@@ -25,7 +25,7 @@ func findSidecarID(client *api.Client, serviceID string) (string, error) {
 	slices.Sort(ids)
 	switch len(ids) {
 	case 0:
-		return "", cli.FailKindf(failure.NotFound, `No sidecar proxy registered for %s at this agent, or the token may not read it. Its registration needs "connect": {"sidecar_service": {}}`, serviceID)
+		return "", cli.FailKindf(failure.NotFound, `No sidecar proxy registered for %s on this agent, or the token is not allowed to read it. To register one, add "connect": {"sidecar_service": {}} to the service definition`, serviceID)
 	case 1:
 		return ids[0], nil
 	default:

@@ -54,11 +54,11 @@ func (b *bootstrapConfig) renderJSON() ([]byte, error) {
 		err = t.Execute(&out, b.buildTemplateFields(config))
 	}
 	if err != nil {
-		return nil, cli.Failf("%s of %s: %w", bootstrapTemplateKey, b.id, err)
+		return nil, cli.Failf("%s for proxy %s: %w", bootstrapTemplateKey, b.id, err)
 	}
 	var indented bytes.Buffer
 	if err := json.Indent(&indented, out.Bytes(), "", "  "); err != nil {
-		return nil, cli.Failf("%s of %s does not result in valid JSON: %w", bootstrapTemplateKey, b.id, err)
+		return nil, cli.Failf("%s for proxy %s does not produce valid JSON: %w", bootstrapTemplateKey, b.id, err)
 	}
 	return indented.Bytes(), nil
 }

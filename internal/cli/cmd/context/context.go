@@ -22,18 +22,19 @@ import (
 
 // NewCommand returns `ctl context` with its commands.
 func NewCommand(f *cli.Factory) *cobra.Command {
-	cmd := cli.Group("context", "Manage named clusters and switch between them", `ctl context add prod -http-addr https://10.0.0.1:8501 -protected
+	cmd := cli.Group("context", "Manage and switch between cluster contexts", `ctl context add prod -http-addr https://10.0.0.1:8501 -protected
 ctl context use prod
 ctl members -context staging`,
 		newAddCommand(f), newImportCommand(f), newListCommand(f), newPreviousCommand(f), newRemoveCommand(f), newRenameCommand(f), newShowCommand(f), newUseCommand(f), newValidateCommand(f))
-	cmd.Long = `A context is a named cluster: the addresses of its agents, the source of its token,
-its TLS files, and whether it is protected from changes (read-only or protected).
-A command uses the context of --context, else that of CTL_CONTEXT, else the current
-context, which is set with "ctl context use".
+	cmd.Long = `A context is a named set of connection settings for a cluster: agent addresses,
+token source, TLS files, and whether the cluster is read-only or protected.
+Commands use the context specified by --context, then CTL_CONTEXT, and otherwise
+the current context, which you set with "ctl context use".
 
-Options and variables override single settings of the context. If one of them sets
-another address (--http-addr, CTL_HTTP_ADDR), the whole context is ignored, so that
-its token is not sent to that address. "ctl config explain" shows the result.`
+Flags and environment variables override individual context settings. If they
+set a different address (--http-addr, CTL_HTTP_ADDR), the entire context is
+ignored so that its token is not sent to that address. Run "ctl config explain"
+to see the effective settings.`
 	return cmd
 }
 
@@ -86,14 +87,14 @@ func currentMarker(n namedContext) string {
 }
 
 var contextView = cli.View[namedContext]{
-	Empty: "There are no contexts. Make one with `ctl context add`.",
+	Empty: "No contexts. Run `ctl context add` to create one.",
 	Name:  func(n namedContext) string { return n.Name },
 	Columns: []cli.Column[namedContext]{
 		{Name: "Current", Value: currentMarker, Tone: func(namedContext) iostreams.Tone { return iostreams.Good }},
 		{Name: "Name", Value: func(n namedContext) string { return n.Name }},
 		{Name: "Addresses", Value: func(n namedContext) string { return strings.Join(n.Addresses, ",") }},
 		{Name: "Token", Value: namedContext.formatTokenSource},
-		{Name: "Marks", Value: namedContext.formatProtection, Tone: func(namedContext) iostreams.Tone { return iostreams.Warn }},
+		{Name: "Mode", Value: namedContext.formatProtection, Tone: func(namedContext) iostreams.Tone { return iostreams.Warn }},
 		{Name: "Color", Wide: true, Value: func(n namedContext) string { return n.Color }},
 		{Name: "Datacenter", Wide: true, Value: func(n namedContext) string { return n.Datacenter }},
 		{Name: "CA", Wide: true, Value: func(n namedContext) string { return n.CAFile + n.CAPath }},
@@ -112,8 +113,8 @@ func newListCommand(f *cli.Factory) *cobra.Command {
 	var out *cli.Output
 	cmd := &cobra.Command{
 		Use:   "list [options]",
-		Short: "List the contexts",
-		Long:  "List the contexts; a star marks the one chosen with \"ctl context use\".",
+		Short: "List contexts",
+		Long:  "List contexts. An asterisk marks the current context, set with \"ctl context use\".",
 		Example: `ctl context list
 ctl context list -o name`,
 		Args: cli.NoArguments,
@@ -138,7 +139,7 @@ func newShowCommand(f *cli.Factory) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "show [options] [NAME]",
 		Short: "Show a context",
-		Long:  "Show the context NAME, or the one in use. A token is never shown.",
+		Long:  "Show the context NAME, or the current context if NAME is omitted. Tokens are never shown.",
 		Example: `ctl context show
 ctl context show prod -o yaml`,
 		ValidArgsFunction: f.CompleteContexts(1),
@@ -185,9 +186,9 @@ func writeContext(w io.Writer, n namedContext) {
 	line("Key", n.ClientKey)
 	line("TLS name", n.TLSServerName)
 	if n.SkipVerify {
-		line("Verification", "off: accepts any certificate")
+		line("Verification", "off (any certificate is accepted)")
 	}
-	line("Marks", n.formatProtection())
+	line("Mode", n.formatProtection())
 	line("Color", n.Color)
 }
 
@@ -204,7 +205,7 @@ func contextNameOrCurrent(f *cli.Factory, cmd *cobra.Command, file *contextfile.
 		name = args[0]
 	}
 	if name == "" {
-		return "", cli.Failf("No context is in use. Give a NAME, or set the current context with `ctl context use`.")
+		return "", cli.Failf("No current context. Specify a NAME, or set the current context with `ctl context use`.")
 	}
 	_, err := file.Get(name)
 	return name, err
@@ -225,10 +226,10 @@ func newAddCommand(f *cli.Factory) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "add [options] NAME",
 		Short: "Create a context",
-		Long: `Create a context. Several addresses may be given; if one cannot be reached, the next
-is tried. The token should come from a file or from a command, such as that of a
-password manager. A token given with --token is refused unless --store-token allows
-storing it unencrypted in the contexts file.`,
+		Long: `Create a context. If you specify multiple addresses, ctl tries the next one
+whenever an agent is unreachable. Supply the token from a file or from a command
+such as a password manager. --token is only accepted together with
+--store-token, because it is stored unencrypted in the contexts file.`,
 		Example: `ctl context add local
 ctl context add prod -http-addr 10.0.0.1:8500 -http-addr 10.0.0.2:8500
 ctl context add live -http-addr https://10.0.0.1:8501 -protected -tint red
@@ -236,23 +237,23 @@ ctl context add audit -readonly -token-command "pass show ctl/audit"`,
 		RunE: func(cmd *cobra.Command, args []string) error { return o.runAdd(cmd, args) },
 	}
 	flags := cmd.Flags()
-	flags.StringArrayVar(&c.Addresses, "http-addr", nil, "`ADDRESS` of an agent; may be repeated (default "+agentconn.DefaultAddress+")")
-	flags.StringVar(&c.Datacenter, "datacenter", "", "`NAME` of the datacenter to query (default: the agent's own)")
-	flags.StringVar(&c.TokenFile, "token-file", "", "`FILE` that holds the ACL token")
-	flags.StringVar(&c.TokenCommand, "token-command", "", "`COMMAND` whose output is the ACL token")
-	flags.StringVar(&c.Token, "token", "", "ACL `TOKEN`, with --store-token")
+	flags.StringArrayVar(&c.Addresses, "http-addr", nil, "agent `ADDRESS`; can be repeated (default "+agentconn.DefaultAddress+")")
+	flags.StringVar(&c.Datacenter, "datacenter", "", "`NAME` of the datacenter to query (default: the agent's datacenter)")
+	flags.StringVar(&c.TokenFile, "token-file", "", "`FILE` containing the ACL token")
+	flags.StringVar(&c.TokenCommand, "token-command", "", "`COMMAND` that prints the ACL token")
+	flags.StringVar(&c.Token, "token", "", "ACL `TOKEN`; requires --store-token")
 	flags.BoolVar(&o.storeToken, "store-token", false, "store --token unencrypted in the contexts file")
-	flags.StringVar(&c.CAFile, "ca-file", "", "`FILE` with the CA certificates to trust")
-	flags.StringVar(&c.CAPath, "ca-path", "", "`DIR` with the CA certificates to trust")
-	flags.StringVar(&c.ClientCert, "client-cert", "", "`FILE` with the client certificate, with --client-key")
-	flags.StringVar(&c.ClientKey, "client-key", "", "`FILE` with the key of the client certificate")
-	flags.StringVar(&c.TLSServerName, "tls-server-name", "", "`NAME` to expect in the agents' certificates")
-	flags.BoolVar(&c.SkipVerify, "skip-verify", false, "accept any certificate of the agents")
-	flags.BoolVar(&c.ReadOnly, "readonly", false, "refuse all commands that change the cluster")
-	flags.BoolVar(&c.Protected, "protected", false, "require typing the context's name (or --yes=NAME) before every change")
-	flags.StringVar(&c.Color, "tint", "", "`COLOR` to mark the context with: "+strings.Join(contextfile.Colors(), ", "))
-	flags.BoolVar(&o.replace, "replace", false, "replace an existing context of this name")
-	flags.BoolVar(&o.use, "use", false, "also make it the current context")
+	flags.StringVar(&c.CAFile, "ca-file", "", "`FILE` containing trusted CA certificates")
+	flags.StringVar(&c.CAPath, "ca-path", "", "`DIR` containing trusted CA certificates")
+	flags.StringVar(&c.ClientCert, "client-cert", "", "client certificate `FILE`; requires --client-key")
+	flags.StringVar(&c.ClientKey, "client-key", "", "private key `FILE` for the client certificate")
+	flags.StringVar(&c.TLSServerName, "tls-server-name", "", "server `NAME` to verify in agent certificates")
+	flags.BoolVar(&c.SkipVerify, "skip-verify", false, "skip verification of agent certificates")
+	flags.BoolVar(&c.ReadOnly, "readonly", false, "reject all commands that change the cluster")
+	flags.BoolVar(&c.Protected, "protected", false, "require the context name, typed or as --yes=NAME, to confirm every change")
+	flags.StringVar(&c.Color, "tint", "", "highlight `COLOR` for the context: "+strings.Join(contextfile.Colors(), ", "))
+	flags.BoolVar(&o.replace, "replace", false, "replace an existing context with the same name")
+	flags.BoolVar(&o.use, "use", false, "set it as the current context")
 	// Names are fixed; this fails only for a flag that does not exist.
 	_ = cmd.RegisterFlagCompletionFunc("tint", cobra.FixedCompletions(contextfile.Colors(), cobra.ShellCompDirectiveNoFileComp))
 	o.change = f.FileChange(cmd)
@@ -261,10 +262,11 @@ ctl context add audit -readonly -token-command "pass show ctl/audit"`,
 
 func (o *addOptions) runAdd(cmd *cobra.Command, args []string) error {
 	if len(args) != 1 {
-		return cli.Usagef(cmd, "One NAME must be given.")
+		return cli.Usagef(cmd, "Exactly one NAME is required.")
 	}
 	if o.context.Token != "" && !o.storeToken {
-		return cli.Failf("The token would be stored unencrypted in the contexts file. Give --token-file or --token-command instead, or --store-token to store it anyway.")
+		return cli.Failf("The token would be stored unencrypted in the contexts file. Use --token-file or --token-command " +
+			"instead, or pass --store-token to store it anyway.")
 	}
 	if len(o.context.Addresses) == 0 {
 		o.context.Addresses = []string{agentconn.DefaultAddress}
@@ -276,7 +278,7 @@ func (o *addOptions) runAdd(cmd *cobra.Command, args []string) error {
 		}
 		abs, err := filepath.Abs(*path)
 		if err != nil {
-			return fmt.Errorf("find %s: %w", *path, err)
+			return fmt.Errorf("resolve path %s: %w", *path, err)
 		}
 		*path = abs
 	}
@@ -300,7 +302,7 @@ func addContext(f *cli.Factory, change *cli.Change, name string, c *contextfile.
 	description := fmt.Sprintf("add context %s (%s)", name, formatAddresses(c))
 	return editContextsFile(f, change, description, name, func(file *contextfile.File) (string, error) {
 		if file.Contexts[name] != nil && !replace {
-			return "", cli.Failf("The context %q already exists. Give --replace to replace it.", name)
+			return "", cli.Failf("Context %q already exists. Use --replace to overwrite it.", name)
 		}
 		file.Contexts[name] = c
 		message := fmt.Sprintf("Added context %s", name)
@@ -308,7 +310,7 @@ func addContext(f *cli.Factory, change *cli.Change, name string, c *contextfile.
 			if err := file.Use(name); err != nil {
 				return "", err
 			}
-			message += "; it is the current context now"
+			message += "; it is now the current context"
 		}
 		return message, nil
 	})
@@ -346,13 +348,13 @@ func newUseCommand(f *cli.Factory) *cobra.Command {
 	return asFileEditingCommand(f, &cobra.Command{
 		Use:   "use [options] NAME",
 		Short: "Set the current context",
-		Long:  "Set the context that commands use unless an option or a variable names another.",
+		Long:  "Set the context that commands use by default. A flag or environment variable can override it.",
 		Example: `ctl context use prod
 ctl context previous`,
 		ValidArgsFunction: f.CompleteContexts(1),
 	}, func(cmd *cobra.Command, change *cli.Change, args []string) error {
 		if len(args) != 1 {
-			return cli.Usagef(cmd, "One NAME must be given.")
+			return cli.Usagef(cmd, "Exactly one NAME is required.")
 		}
 		return useContext(f, change, args[0])
 	})
@@ -367,7 +369,7 @@ func useContext(f *cli.Factory, change *cli.Change, name string) error {
 	}
 	for _, env := range []string{"CTL_CONTEXT", "CTL_HTTP_ADDR", "CONSUL_HTTP_ADDR"} {
 		if value, _ := f.LookupEnv(env); value != "" {
-			fmt.Fprintf(f.Streams.Err, "Note: %s is set and wins over this choice.\n", env)
+			fmt.Fprintf(f.Streams.Err, "Note: %s is set and overrides the current context.\n", env)
 		}
 	}
 	return nil
@@ -393,7 +395,7 @@ func newPreviousCommand(f *cli.Factory) *cobra.Command {
 			return err
 		}
 		if file.Previous == "" {
-			return cli.Failf("There is no previous context.")
+			return cli.Failf("No previous context to switch to.")
 		}
 		return useContext(f, change, file.Previous)
 	})
@@ -403,12 +405,12 @@ func newRenameCommand(f *cli.Factory) *cobra.Command {
 	return asFileEditingCommand(f, &cobra.Command{
 		Use:               "rename [options] OLD NEW",
 		Short:             "Rename a context",
-		Long:              "Rename a context. If it is the current context, it stays so.",
+		Long:              "Rename a context. The current context stays selected if you rename it.",
 		Example:           "ctl context rename prod production",
 		ValidArgsFunction: f.CompleteContexts(1),
 	}, func(cmd *cobra.Command, change *cli.Change, args []string) error {
 		if len(args) != 2 {
-			return cli.Usagef(cmd, "The names OLD and NEW must be given.")
+			return cli.Usagef(cmd, "Both OLD and NEW are required.")
 		}
 		description := fmt.Sprintf("rename context %s to %s", args[0], args[1])
 		return editContextsFile(f, change, description, args[1], func(file *contextfile.File) (string, error) {
@@ -421,12 +423,12 @@ func newRemoveCommand(f *cli.Factory) *cobra.Command {
 	return asFileEditingCommand(f, &cobra.Command{
 		Use:               "remove [options] NAME...",
 		Short:             "Remove contexts",
-		Long:              "Remove contexts. The clusters and files they name are not changed.",
+		Long:              "Remove contexts. This does not affect the clusters or files that they refer to.",
 		Example:           "ctl context remove staging",
 		ValidArgsFunction: f.CompleteContexts(-1),
 	}, func(cmd *cobra.Command, change *cli.Change, args []string) error {
 		if len(args) == 0 {
-			return cli.Usagef(cmd, "At least one NAME must be given.")
+			return cli.Usagef(cmd, "At least one NAME is required.")
 		}
 		names := strings.Join(args, ", ")
 		return editContextsFile(f, change, "remove context "+names, names, func(file *contextfile.File) (string, error) {
@@ -444,14 +446,14 @@ func newImportCommand(f *cli.Factory) *cobra.Command {
 	var replace, use, storeToken bool
 	cmd := asFileEditingCommand(f, &cobra.Command{
 		Use:   "import [options] NAME",
-		Short: "Create a context from the environment variables",
-		Long: `Create a context from the environment variables CTL_* and CONSUL_*. A token in a
-variable is not stored unless --store-token is given.`,
+		Short: "Create a context from environment variables",
+		Long: `Create a context from the CTL_* and CONSUL_* environment variables. A token set
+in the environment is only stored if you pass --store-token.`,
 		Example: `CONSUL_HTTP_ADDR=10.0.0.1:8500 ctl context import old-cluster
 ctl context import prod -use`,
 	}, func(cmd *cobra.Command, change *cli.Change, args []string) error {
 		if len(args) != 1 {
-			return cli.Usagef(cmd, "One NAME must be given.")
+			return cli.Usagef(cmd, "Exactly one NAME is required.")
 		}
 		c, err := contextFromEnv(f, storeToken)
 		if err != nil {
@@ -459,16 +461,16 @@ ctl context import prod -use`,
 		}
 		return addContext(f, change, args[0], c, replace, use)
 	})
-	cmd.Flags().BoolVar(&replace, "replace", false, "replace an existing context of this name")
-	cmd.Flags().BoolVar(&use, "use", false, "also make it the current context")
-	cmd.Flags().BoolVar(&storeToken, "store-token", false, "store the token of a variable unencrypted in the contexts file")
+	cmd.Flags().BoolVar(&replace, "replace", false, "replace an existing context with the same name")
+	cmd.Flags().BoolVar(&use, "use", false, "set it as the current context")
+	cmd.Flags().BoolVar(&storeToken, "store-token", false, "store the token from the environment unencrypted in the contexts file")
 	return cmd
 }
 
 func contextFromEnv(f *cli.Factory, storeToken bool) (*contextfile.Context, error) {
 	env := f.EnvSettings()
 	if len(env) == 0 {
-		return nil, cli.Failf("No variable CTL_* or CONSUL_* with connection settings is set.")
+		return nil, cli.Failf("No connection settings found in the CTL_* or CONSUL_* environment variables.")
 	}
 	address := env["http-addr"]
 	if address == "" {
@@ -492,10 +494,11 @@ func contextFromEnv(f *cli.Factory, storeToken bool) (*contextfile.Context, erro
 	case storeToken:
 		c.Token = token
 	default:
-		fmt.Fprintln(f.Streams.Err, "Note: the token was not stored. Give --store-token to store it in the file, or set a --token-file or --token-command.")
+		fmt.Fprintln(f.Streams.Err, "Note: the token was not stored. Pass --store-token to store it in the contexts file, or "+
+			"set a --token-file or --token-command.")
 	}
 	if env["http-auth"] != "" {
-		fmt.Fprintln(f.Streams.Err, "Note: the HTTP basic authentication was not stored; contexts do not support it.")
+		fmt.Fprintln(f.Streams.Err, "Note: the HTTP basic auth credentials were not stored because contexts do not support them.")
 	}
 	return c, nil
 }

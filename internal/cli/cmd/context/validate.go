@@ -58,9 +58,9 @@ func newValidateCommand(f *cli.Factory) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "validate [options] [NAME...]",
 		Short: "Check that a context works",
-		Long: `Connect to every address of a context and check that its files can be read, that
-certificate and token are valid and that the cluster has a leader. Without NAME,
-check the context in use. Exits 10 if an address fails a check.`,
+		Long: `Connect to every address in a context and check that its files are readable, the
+certificate and token are valid, and the cluster has a leader. If NAME is
+omitted, the current context is checked. Exits with code 10 if any address fails.`,
 		Example: `ctl context validate
 ctl context validate prod staging`,
 		ValidArgsFunction: f.CompleteContexts(-1),
@@ -138,13 +138,13 @@ func (p *probeResult) fillFromAgent(ctx stdcontext.Context, e agentconn.Endpoint
 func getJSON(ctx stdcontext.Context, e agentconn.Endpoint, path string, into any) error {
 	resp, err := e.API().Get(ctx, path, client.Options{}, nil)
 	if status := client.StatusCode(err); status != 0 && resp.Header != nil {
-		return fmt.Errorf("%s answers %d %s", path, status, http.StatusText(status))
+		return fmt.Errorf("%s returned %d %s", path, status, http.StatusText(status))
 	}
 	if err != nil {
 		return err
 	}
 	if err := json.Unmarshal(resp.Body, into); err != nil {
-		return fmt.Errorf("%s: the response is not from an agent: %w", path, err)
+		return fmt.Errorf("%s: not a valid agent response: %w", path, err)
 	}
 	return nil
 }

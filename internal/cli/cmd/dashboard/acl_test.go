@@ -26,9 +26,9 @@ func TestACLPage(t *testing.T) {
 		lists  string
 		want   []string
 	}{
-		{"off", http.StatusUnauthorized, "ACL support disabled", "ACL support disabled", []string{"access control is off", "ctl acl init"}},
-		{"own token only", http.StatusForbidden, selfToken, denied, []string{"operator", "missing is acl:read"}},
-		{"all", http.StatusOK, selfToken, "[" + selfToken + "]", []string{"tokens 1", "operator", "yours"}},
+		{"off", http.StatusUnauthorized, "ACL support disabled", "ACL support disabled", []string{"ACLs are disabled", "ctl acl init"}},
+		{"own token only", http.StatusForbidden, selfToken, denied, []string{"operator", "listing requires acl:read"}},
+		{"all", http.StatusOK, selfToken, "[" + selfToken + "]", []string{"tokens 1", "operator", "yes"}},
 	} {
 		for _, output := range []string{"table", "json"} {
 			t.Run(c.name+" "+output, func(t *testing.T) {

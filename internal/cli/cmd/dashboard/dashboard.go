@@ -60,19 +60,24 @@ func NewCommand(f *cli.Factory) *cobra.Command {
 		Use:        "dashboard [options] [PAGE[/NAME]]",
 		SuggestFor: []string{"top", "ui"},
 		Aliases:    []string{"dash"},
-		Short:      "Watch and operate the cluster in the terminal",
-		Long: `Watch and operate the cluster in the terminal: leader and failure tolerance, members,
-services down to the output of a failing check, nodes, keys, events and the agent's
-log, Raft, DNS and other clusters, all updated live. Press ? for the keys.
+		Short:      "Monitor and operate the cluster in a terminal dashboard",
+		Long: `Monitor and operate the cluster in a terminal dashboard. It shows the leader,
+failure tolerance, members, services, health checks, nodes, the KV store,
+events, agent logs, Raft, DNS and other clusters, all updated live. Press ? to
+list the keyboard shortcuts.
 
-PAGE selects the first page: ` + strings.Join(pages.ScreenNames(), ", ") + `.
-NAME selects an object on it, as in services/web or kv/app/. search/NAME lists
-everything with this name.
+PAGE is the page to open first:
+  ` + strings.Join(ui.Wrap(strings.Join(pages.ScreenNames(), ", "), 76), "\n  ") + `
 
-If standard output is not a terminal, the screen is printed once, as with --once.
-With --plain or CTL_ACCESSIBLE=1, the dashboard prints line by line with numbered
-rows and never redraws the screen, which suits screen readers. Colours, keys, columns
-and custom commands are configured in dashboard.json, beside the contexts file.`,
+NAME selects an object on that page, as in services/web or kv/app/. Use
+search/NAME to find objects of any kind by name.
+
+If stdout is not a terminal, the page is printed once, as with --once. For
+screen readers, use --plain or CTL_ACCESSIBLE=1: the dashboard then prints
+numbered rows line by line and never redraws the screen.
+
+Configure the theme, shortcuts, columns and custom commands in dashboard.json,
+in the same directory as the contexts file.`,
 		Example: `ctl dash
 ctl dash services/web
 ctl dash search/web
@@ -93,15 +98,15 @@ ctl dash --print-schema > dashboard.schema.json`,
 		},
 	}
 	flags := cmd.Flags()
-	flags.BoolVar(&o.once, "once", false, "print the screen once and exit")
+	flags.BoolVar(&o.once, "once", false, "print the page once and exit")
 	flags.BoolVar(&o.plain, "plain", false, "print line by line with numbered choices, for screen readers and simple terminals")
-	flags.BoolVar(&o.noStream, "no-stream", false, "use blocking queries even if the agent offers the change stream")
+	flags.BoolVar(&o.noStream, "no-stream", false, "use blocking queries even if the agent supports streaming")
 	flags.BoolVar(&o.readOnly, "read-only", false, "disable all actions that change the cluster")
-	flags.BoolVar(&o.printKeys, "print-keys", false, "print the keys and exit")
-	flags.BoolVar(&o.schema, "print-schema", false, "print the JSON Schema of dashboard.json, for editors, and exit")
-	flags.BoolVar(&o.ascii, "ascii", false, "draw with ASCII characters only")
+	flags.BoolVar(&o.printKeys, "print-keys", false, "print the keyboard shortcuts and exit")
+	flags.BoolVar(&o.schema, "print-schema", false, "print the JSON Schema for dashboard.json and exit")
+	flags.BoolVar(&o.ascii, "ascii", false, "use only ASCII characters")
 	flags.BoolVar(&o.noMouse, "no-mouse", false, "do not capture the mouse")
-	flags.StringVar(&o.theme, "theme", "", "`NAME` of the colours: "+strings.Join(ui.ThemeNames(), ", "))
+	flags.StringVar(&o.theme, "theme", "", "color theme `NAME`: "+strings.Join(ui.ThemeNames(), ", "))
 	// This fails only if the flag does not exist.
 	_ = cmd.RegisterFlagCompletionFunc("theme", cobra.FixedCompletions(ui.ThemeNames(), cobra.ShellCompDirectiveNoFileComp))
 	o.format = f.Output(cmd)
@@ -214,7 +219,8 @@ func (o *options) runInMode(ctx context.Context, c tui.Config, mode displayMode)
 		t.In = tty
 	} else {
 		closeSession(c)
-		return cli.Failf("The dashboard reads keys from a terminal, but standard input is not one: use --once to print the screen, or --plain for line-by-line output")
+		return cli.Failf("The dashboard requires a terminal for keyboard input. Use --once to print the page, or --plain for " +
+			"line-by-line output")
 	}
 	err := tui.Run(ctx, c, t)
 	if by, ok := errors.AsType[tui.SignalError](err); ok {

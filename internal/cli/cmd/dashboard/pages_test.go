@@ -101,12 +101,12 @@ func TestEveryPageWithoutTheStream(t *testing.T) {
 		"kv":                       {[]string{"app/", "ready"}, []string{no}},
 		"kv/app/greeting":          {[]string{"app/", "greeting"}, []string{no}},
 		"kv/app":                   {[]string{"app/", "greeting"}, []string{no}}, // a prefix without its slash
-		"events":                   {[]string{"log info"}, []string{"the log is " + no}},
-		"raft":                     {[]string{"n1", "leader", "n9", "voter", "quorum is lost", "autopilot healthy"}, []string{no}},
+		"events":                   {[]string{"log info"}, []string{"this agent does not support log streaming"}},
+		"raft":                     {[]string{"n1", "leader", "n9", "voter", "quorum lost", "autopilot healthy"}, []string{no}},
 		"search/web":               {[]string{"service", "web", "critical", "web answers"}, []string{"service", "web", "critical"}},
 		"dns":                      {[]string{"DNS"}, []string{"DNS"}},
 		"sessions":                 {[]string{"deploy", "n1", "unknown", "serfHealth"}, []string{no}},
-		"acl":                      {[]string{"operator", "yours", "never", "policies 1"}, []string{no}},
+		"acl":                      {[]string{"operator", "yes", "never", "policies 1"}, []string{no}},
 		"mesh/db":                  {[]string{"web", "db", "denied", "all others", "allowed"}, []string{no}}, // by the intentions only
 		"mesh":                     {[]string{"web", "db", "deny", "service-defaults"}, []string{no}},
 		"peerings":                 {[]string{"partner", "ACTIVE"}, []string{no}},

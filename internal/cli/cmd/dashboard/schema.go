@@ -15,11 +15,11 @@ import (
 // It is generated from the settings type, with each field's doc tag as its description. Further constraints come from
 // schemaConstraints.
 //
-// It is stricter than the parser in one respect: names are case-sensitive.
+// It is stricter than the parser in two respects: names are case-sensitive, and legacy aliases are not listed.
 func settingsSchema() map[string]any {
 	s := schemaForType(reflect.TypeFor[settings](), "", schemaConstraints())
 	s["$schema"] = "https://json-schema.org/draft/2020-12/schema"
-	s["title"] = "Settings of the dashboard of ctl, dashboard.json"
+	s["title"] = "ctl dashboard settings (dashboard.json)"
 	return s
 }
 

@@ -25,20 +25,20 @@ import (
 // Each field's doc tag is its description in the schema; see settingsSchema.
 type settings struct {
 	// Schema is used by editors; the dashboard ignores it.
-	Schema string `json:"$schema" doc:"The schema of this file, for editors; ctl dash --print-schema prints it."`
+	Schema string `json:"$schema" doc:"JSON Schema for this file, used by editors. Generate it with ctl dash --print-schema."`
 	// Theme is a name of ui.ThemeNames.
-	Theme string `json:"theme" doc:"Colours; --theme has precedence."`
+	Theme string `json:"theme" doc:"Color theme. The --theme flag takes precedence."`
 	// ASCII restricts the screen to ASCII characters. NoMouse disables mouse support.
-	ASCII   bool `json:"ascii" doc:"Draw with ASCII characters only."`
+	ASCII   bool `json:"ascii" doc:"Use only ASCII characters."`
 	NoMouse bool `json:"no_mouse" doc:"Do not capture the mouse."`
 	// Keys maps actions to shortcuts. --print-keys lists the action names.
-	Keys map[ui.Action][]string `json:"keys" doc:"Keys of actions, by the names listed by ctl dash --print-keys. A key can have only one action."`
+	Keys map[ui.Action][]string `json:"keys" doc:"Keyboard shortcuts, by action name (see ctl dash --print-keys). A key can be bound to only one action."`
 	// Filters are named filters, used as @name in the filter line.
-	Filters map[string]string `json:"filters" doc:"Named filters; /@name applies one."`
+	Filters map[string]string `json:"filters" doc:"Saved filters, by name. Type /@name to apply one."`
 	// Columns are the columns of lists, by the names in page.Lists.
-	Columns map[string][]column `json:"columns" doc:"Columns of lists, by the names of the lists."`
+	Columns map[string][]column `json:"columns" doc:"Custom columns, by list name."`
 	// Commands are custom commands bound to shortcuts, by name.
-	Commands map[string]customCommand `json:"commands" doc:"Programs that are run with a key, by name; :run NAME runs one, too."`
+	Commands map[string]customCommand `json:"commands" doc:"Custom commands, by name. Run one with its shortcut or with :run NAME."`
 
 	file string
 	data []byte
@@ -47,24 +47,24 @@ type settings struct {
 // column adds a list column if Value is set, and otherwise modifies the existing column with this title.
 type column struct {
 	Title string `json:"title" doc:"Title of the new column, or of the column to change."`
-	Value string `json:"value" doc:"Content of a new column: text with fields such as {{.Meta.owner}}."`
-	Width int    `json:"width" doc:"Maximum width in characters; default 40 for a new column, otherwise unchanged."`
-	Right bool   `json:"right" doc:"Align the text to the right, as for numbers."`
+	Value string `json:"value" doc:"Template for a new column, with fields such as {{.Meta.owner}}."`
+	Width int    `json:"width" doc:"Maximum width in characters. Defaults to 40 for a new column."`
+	Right bool   `json:"right" doc:"Right-align the column."`
 	Wide  bool   `json:"wide" doc:"Show the column in wide mode only."`
-	Hide  bool   `json:"hide" doc:"Remove the column."`
-	After string `json:"after" doc:"Title of the column after which the new one is inserted; default: last."`
+	Hide  bool   `json:"hide" doc:"Hide the column."`
+	After string `json:"after" doc:"Insert the new column after the column with this title. Defaults to the last position."`
 }
 
 // customCommand is an external command bound to a shortcut.
 type customCommand struct {
-	Key     string   `json:"key" doc:"The key that runs the command. Commands for different kinds of objects can share one."`
+	Key     string   `json:"key" doc:"Shortcut that runs the command. Commands for different object kinds can share a key."`
 	Help    string   `json:"help" doc:"Short description."`
-	On      []string `json:"on" doc:"The kinds of objects it applies to; default: all."`
-	Run     []string `json:"run" doc:"The program and its arguments, with fields such as {{.Node}}; they are not interpreted by a shell."`
+	On      []string `json:"on" doc:"Object kinds that the command applies to. Defaults to all kinds."`
+	Run     []string `json:"run" doc:"Executable and arguments, with template fields such as {{.Node}}. No shell is used."`
 	Confirm bool     `json:"confirm" doc:"Ask for confirmation before the command runs."`
-	Writes  bool     `json:"writes" doc:"The command makes changes: refuse it in read-only mode, and require typing the name of a protected context."`
-	Output  string   `json:"output" doc:"page shows the output when the command has ended; terminal gives it the terminal while it runs. Default: page."`
-	Timeout string   `json:"timeout" doc:"Timeout of a command with output page, such as 5m; default 1m."`
+	Writes  bool     `json:"writes" doc:"Whether the command changes the cluster. If true, it is disabled in read-only mode, and a protected context requires you to type its name."`
+	Output  string   `json:"output" doc:"Use page (the default) to show the output after the command exits, or terminal to run it interactively."`
+	Timeout string   `json:"timeout" doc:"Timeout, such as 5m. Applies only when output is page. Defaults to 1m."`
 }
 
 // loadSettings reads dashboard.json. A missing file yields empty settings; an invalid one yields an error with a line
@@ -78,9 +78,10 @@ func (o *options) loadSettings() (*settings, error) {
 	if contexts != "" {
 		s.file = filepath.Join(filepath.Dir(contexts), "dashboard.json")
 		if err := s.readAndValidate(); err != nil {
-			return nil, cli.Failf("Error in the dashboard's settings: %w", err)
+			return nil, cli.Failf("Error loading dashboard settings: %w", err)
 		}
 	}
+	o.theme = ui.CanonicalThemeName(o.theme)
 	if o.theme != "" && !slices.Contains(ui.ThemeNames(), o.theme) {
 		return nil, cli.Failf("unknown theme %q: use one of %s", o.theme, strings.Join(ui.ThemeNames(), ", "))
 	}
@@ -99,8 +100,9 @@ func (s *settings) readAndValidate() error {
 	d := json.NewDecoder(bytes.NewReader(data))
 	d.DisallowUnknownFields()
 	if err := d.Decode(s); err != nil {
-		return fmt.Errorf("%s:%d: %w; known are %s", s.file, decodeErrorLine(data, err), err, formatSettingNames())
+		return fmt.Errorf("%s:%d: %w; valid settings are %s", s.file, decodeErrorLine(data, err), err, formatSettingNames())
 	}
+	s.Theme = ui.CanonicalThemeName(s.Theme)
 	if s.Theme != "" && !slices.Contains(ui.ThemeNames(), s.Theme) {
 		return fmt.Errorf("%s:%d: theme: unknown theme %q: use one of %s", s.file, s.lineOfJSONKey("theme"), s.Theme, strings.Join(ui.ThemeNames(), ", "))
 	}
@@ -147,16 +149,16 @@ func (s *settings) buildCustomCommand(name string) (command.Command, error) {
 	case name == "" || strings.ContainsAny(name, " :"):
 		return out, errors.New("the name must not contain spaces or colons")
 	case c.Key == "":
-		return out, errors.New("key: a key that runs the command is required")
+		return out, errors.New("key: a shortcut key is required")
 	case c.Output != "" && c.Output != "page" && c.Output != "terminal":
 		return out, fmt.Errorf("output: %q must be page or terminal", c.Output)
 	case c.Timeout != "" && c.Output == "terminal":
-		return out, errors.New("timeout: not supported with output terminal, where the operator ends the command")
+		return out, errors.New("timeout: not supported when output is \"terminal\"")
 	}
 	if c.Timeout != "" {
 		d, err := time.ParseDuration(c.Timeout)
 		if err != nil || d <= 0 {
-			return out, fmt.Errorf("timeout: %q is not a duration such as 30s or 5m", c.Timeout)
+			return out, fmt.Errorf("timeout: invalid duration %q; use a value such as 30s or 5m", c.Timeout)
 		}
 		out.Timeout = d
 	}
@@ -186,7 +188,8 @@ func (s *settings) buildKeyBindings() (*ui.KeyMap, error) {
 		for _, kind := range append(slices.Clone(c.Kinds), "")[:max(1, len(c.Kinds))] {
 			for _, other := range []string{taken[[2]string{c.Key, kind}], taken[[2]string{c.Key, ""}]} {
 				if other != "" {
-					return nil, cli.Failf("%s:%d: commands: %s: key %q already runs %s; only commands for different kinds of objects can share a key", s.file, s.lineOfJSONKey(c.Name), c.Name, c.Key, other)
+					return nil, cli.Failf("%s:%d: commands: %s: key %q already runs %s; commands can share a key only if they "+
+						"apply to different object kinds", s.file, s.lineOfJSONKey(c.Name), c.Name, c.Key, other)
 				}
 			}
 			taken[[2]string{c.Key, kind}] = c.Name
@@ -201,7 +204,7 @@ func (s *settings) buildKeyBindings() (*ui.KeyMap, error) {
 		commandBindings = append(commandBindings, ui.Binding{Action: ui.CommandAction(c.Name), Keys: []string{c.Key}, Help: help, Mutates: c.Writes})
 	}
 	if k, err = k.WithCommands(commandBindings); err != nil {
-		return nil, cli.Failf("%s:%d: commands: %w; change the key of the action with \"keys\"", s.file, s.lineOfJSONKey("commands"), err)
+		return nil, cli.Failf("%s:%d: commands: %w; choose another key, or rebind the action under \"keys\"", s.file, s.lineOfJSONKey("commands"), err)
 	}
 	return k, nil
 }
@@ -242,7 +245,7 @@ var keyBindingsView = cli.View[keyBindingRow]{
 	Columns: []cli.Column[keyBindingRow]{
 		{Name: "Action", Value: func(b keyBindingRow) string { return string(b.Action) }},
 		{Name: "Keys", Value: func(b keyBindingRow) string { return strings.Join(b.Keys, " ") }},
-		{Name: "What it does", Value: func(b keyBindingRow) string { return b.Help }},
+		{Name: "Description", Value: func(b keyBindingRow) string { return b.Help }},
 	},
 }
 

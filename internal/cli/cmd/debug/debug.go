@@ -87,12 +87,14 @@ func newCommand(f *cli.Factory, o *options) *cobra.Command {
 	o.f, o.logDone = f, make(chan struct{})
 	cmd := &cobra.Command{
 		Use:   "debug [options]",
-		Short: "Collect diagnostic data of an agent, without secrets",
-		Long: `Capture the agent's settings, members, Raft state, metrics, log and profiles for
---duration and pack them into an archive. Secrets are removed; scrubbed.json lists
-where. index.json lists what could not be captured. Ctrl-C ends the capture early
-and keeps what was captured so far. Review the archive before you share it: it
-contains names and addresses.`,
+		Short: "Capture a debug archive from an agent",
+		Long: `Capture an agent's configuration, members, Raft state, metrics, logs and
+profiles for --duration and save them to an archive. Press Ctrl-C to stop early
+and keep the data captured so far.
+
+Secrets are removed from the archive, and scrubbed.json lists where they were
+found. index.json lists anything that could not be captured. The archive still
+contains names and addresses, so review it before you share it.`,
 		Example: `ctl debug
 ctl debug -duration 1m -interval 10s -output slow-agent
 ctl debug -capture metrics,logs -archive=false`,
@@ -105,13 +107,14 @@ ctl debug -capture metrics,logs -archive=false`,
 		},
 	}
 	flags := cmd.Flags()
-	flags.StringSliceVar(&o.capture, "capture", nil, "`TARGET` to capture, repeatable: "+strings.Join(captureTargets, ", ")+" (default all)")
-	flags.DurationVar(&o.duration, "duration", 5*time.Minute, "`TIME` to capture, at least 10s")
-	flags.DurationVar(&o.interval, "interval", 30*time.Second, "`TIME` between metrics and between profiles, at least 5s")
-	flags.DurationVar(&o.since, "since", 0, "include the log of this `TIME` before the capture; agents keep no old log lines, which index.json then records")
-	flags.StringVar(&o.output, "output", "", "`PATH` of the archive, .tar.gz is added (default consul-debug-TIME)")
-	flags.BoolVar(&o.archive, "archive", true, "pack the capture; false leaves a directory")
-	flags.StringVar(&o.maxSize, "max-size", "512MiB", "end the capture when it reaches this `SIZE`, before compression")
+	flags.StringSliceVar(&o.capture, "capture", nil, "`TARGET` to capture (repeatable): "+strings.Join(captureTargets, ", ")+" (default all)")
+	flags.DurationVar(&o.duration, "duration", 5*time.Minute, "`DURATION` of the capture, at least 10s")
+	flags.DurationVar(&o.interval, "interval", 30*time.Second, "`DURATION` between metrics and profile captures, at least 5s")
+	flags.DurationVar(&o.since, "since", 0, "`DURATION` of earlier logs to include; agents do not retain past logs, so this "+
+		"only adds a note to index.json")
+	flags.StringVar(&o.output, "output", "", "`PATH` of the archive, without the .tar.gz extension (default consul-debug-TIME)")
+	flags.BoolVar(&o.archive, "archive", true, "create a compressed archive; if false, write a directory instead")
+	flags.StringVar(&o.maxSize, "max-size", "512MiB", "stop the capture when it reaches this uncompressed `SIZE`")
 	o.conn = f.Connect(cmd)
 	o.progress = f.Progress(cmd)
 	return cmd
@@ -124,9 +127,9 @@ func (o *options) validateAndParseMaxSize() (int64, error) {
 	}
 	switch {
 	case o.duration < minDuration:
-		return invalid("-duration %v is too short, it must be at least %v", o.duration, minDuration)
+		return invalid("-duration %v is too short; the minimum is %v", o.duration, minDuration)
 	case o.interval < minInterval:
-		return invalid("-interval %v is too short, it must be at least %v", o.interval, minInterval)
+		return invalid("-interval %v is too short; the minimum is %v", o.interval, minInterval)
 	case o.interval > o.duration:
 		return invalid("-interval %v is longer than -duration %v", o.interval, o.duration)
 	case o.since < 0:
@@ -153,7 +156,7 @@ func parseSize(text string) (int64, error) {
 	n, err := strconv.ParseInt(strings.TrimSpace(digits), 10, 64)
 	shift, ok := map[string]uint{"": 0, "b": 0, "k": 10, "kib": 10, "m": 20, "mib": 20, "g": 30, "gib": 30}[strings.ToLower(text[len(digits):])]
 	if err != nil || !ok || n <= 0 || n > 1<<62>>shift {
-		return 0, errors.New("use a number of bytes or of KiB, MiB or GiB, such as 64MiB")
+		return 0, errors.New("expected a size in bytes, KiB, MiB or GiB, such as 64MiB")
 	}
 	return n << shift, nil
 }
@@ -214,11 +217,11 @@ func (o *options) createOutputDir(b *bundle) (string, error) {
 	if o.archive {
 		target += ".tar.gz"
 		if _, err := os.Lstat(target); err == nil {
-			return "", cli.Failf("Capture validation failed: %s already exists; give another path with -output", target)
+			return "", cli.Failf("Capture validation failed: %s already exists; use -output to choose a different path", target)
 		}
 	}
 	if err := os.Mkdir(b.dir, 0o700); err != nil {
-		return "", cli.Failf("Capture validation failed: create the directory of the capture: %w; give another path with -output", err)
+		return "", cli.Failf("Capture validation failed: cannot create the capture directory: %w; use -output to choose a different path", err)
 	}
 	return target, nil
 }
@@ -265,7 +268,7 @@ func (o *options) captureAll(outer context.Context, b *bundle) {
 	}
 	if o.shouldCapture("logs") {
 		if o.since > 0 {
-			b.recordProblem("logs", fmt.Errorf("lines of the last %v: the agent does not keep old log lines", o.since), "Read the agent's log file, if it writes one.")
+			b.recordProblem("logs", fmt.Errorf("cannot include the last %v: the agent does not retain past logs", o.since), "Check the agent's log file instead, if one is configured.")
 		}
 		running.Go(func() {
 			defer close(o.logDone)
@@ -392,16 +395,16 @@ func (o *options) captureLog(ctx context.Context, b *bundle) error {
 	if err := b.writeScrubbedLog("consul.log", resp.Body); err != nil {
 		return err
 	}
-	return errors.New("the agent ended the log stream: it was stopped or the connection was lost")
+	return errors.New("the log stream was closed: the agent stopped or the connection was lost")
 }
 
 // adviceForError returns a suggestion for known failures.
 func adviceForError(what string, err error) string {
 	switch {
 	case what == "pprof" && agentconn.IsNotFound(err):
-		return "Profiles are off. Set enable_debug to true in the agent's configuration, run `ctl reload`, and capture again."
+		return "Profiling is disabled. Set enable_debug to true in the agent configuration, run `ctl reload`, and try again."
 	case agentconn.IsNotFound(err):
-		return "This agent does not support it."
+		return "This agent does not support this capture target."
 	default:
 		return ""
 	}
@@ -410,7 +413,7 @@ func adviceForError(what string, err error) string {
 // saveBundle finalizes the bundle and prints its path.
 func (o *options) saveBundle(b *bundle, target string) error {
 	if len(b.files) == 0 || allFilesEmpty(b.files) {
-		err := errors.New("the capture ended before any data was captured")
+		err := errors.New("the capture stopped before any data was collected")
 		if len(b.index.Problems) > 0 {
 			err = errors.New(b.index.Problems[0].What + ": " + b.index.Problems[0].Error)
 		}
@@ -432,11 +435,11 @@ func (o *options) saveBundle(b *bundle, target string) error {
 	}
 	switch {
 	case b.index.Full:
-		fmt.Fprintf(o.f.Streams.Err, "The capture ended early: it has reached %s (-max-size).\n", o.maxSize)
+		fmt.Fprintf(o.f.Streams.Err, "The capture stopped early because it reached the -max-size limit of %s.\n", o.maxSize)
 	case b.index.Interrupted:
-		fmt.Fprintln(o.f.Streams.Err, "The capture was interrupted; the data captured so far is kept.")
+		fmt.Fprintln(o.f.Streams.Err, "The capture was interrupted. The data captured so far has been saved.")
 	}
-	o.printf("Removed secrets in %d places, see scrubbed.json", b.index.Scrubbed)
+	o.printf("Removed secrets in %d places; see scrubbed.json", b.index.Scrubbed)
 	if o.archive {
 		o.printf("==> Saved debug archive: %s", target)
 	} else {

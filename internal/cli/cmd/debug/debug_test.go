@@ -296,11 +296,11 @@ func TestInvalidCaptureIsRejected(t *testing.T) {
 		name, args, want string
 		responses        map[string]clitest.Response
 	}{
-		{"a short duration", "-duration=9s", "Capture validation failed: -duration 9s is too short, it must be at least 10s\n", nil},
+		{"a short duration", "-duration=9s", "Capture validation failed: -duration 9s is too short; the minimum is 10s\n", nil},
 		{"a short interval", "-interval=1s", "Capture validation failed: -interval 1s is too short", nil},
 		{"an interval longer than all", "-interval=11s", "Capture validation failed: -interval 11s is longer than", nil},
 		{"an unknown target", "-capture=agent,disk", `Capture validation failed: unknown capture target "disk": use agent, host`, nil},
-		{"an invalid size", "-max-size=big", `Capture validation failed: -max-size "big": use a number`, nil},
+		{"an invalid size", "-max-size=big", `Capture validation failed: -max-size "big": expected a size`, nil},
 		{"an archive that exists", "-output=" + taken, "Capture validation failed: " + taken + ".tar.gz already exists", agentResponses()},
 		{"nothing can be captured", "-capture=host", "Nothing could be captured: host.json: Unexpected response code: 403 (no)", map[string]clitest.Response{
 			"GET /v1/agent/self": {Status: 403, Body: "no"}, "GET /v1/agent/host": {Status: 403, Body: "no"}}},

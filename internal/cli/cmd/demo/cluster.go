@@ -52,16 +52,16 @@ var (
 
 func (n node) agentConfigJSON(dir string) ([]byte, error) {
 	conf := map[string]any{
-		"datacenter":  datacenter,
-		"node_name":   n.name,
-		"bind_addr":   n.address,
-		"client_addr": n.address,
-		"data_dir":    filepath.Join(dir, n.name),
-		"server":      n.server,
-		"retry_join":  []string{server1.address, server2.address, server3.address},
-		"services":    serviceDefinitions(n),
-		"remote_acts": true, // for ctl drain and ctl logs
-		"ui_config":   map[string]any{"enabled": true},
+		"datacenter":        datacenter,
+		"node_name":         n.name,
+		"bind_addr":         n.address,
+		"client_addr":       n.address,
+		"data_dir":          filepath.Join(dir, n.name),
+		"server":            n.server,
+		"retry_join":        []string{server1.address, server2.address, server3.address},
+		"services":          serviceDefinitions(n),
+		"remote_operations": true, // for ctl drain and ctl logs
+		"ui_config":         map[string]any{"enabled": true},
 	}
 	if n.server {
 		conf["bootstrap_expect"] = 3
@@ -129,10 +129,10 @@ func (c *cluster) superviseAgent(ctx context.Context, a *agent, command ...strin
 		case ctx.Err() != nil:
 			return
 		case !c.ready.Load():
-			c.failStartup(fmt.Errorf("the agent %s has ended (%w): %s", a.name, err, readLastLine(a.logPath)))
+			c.failStartup(fmt.Errorf("agent %s exited (%w): %s", a.name, err, readLastLine(a.logPath)))
 			return
 		}
-		fmt.Fprintf(c.statusOut, "%s has ended (%v) and starts again in %v.\n", a.name, err, restartDelay)
+		fmt.Fprintf(c.statusOut, "%s exited (%v); restarting it in %v.\n", a.name, err, restartDelay)
 		if !backoff.Sleep(ctx, restartDelay) {
 			return
 		}
@@ -179,7 +179,7 @@ func pollUntilSuccess(ctx context.Context, what string, try func() error) error 
 			if cause := context.Cause(ctx); !errors.Is(cause, context.DeadlineExceeded) {
 				return cause
 			}
-			return fmt.Errorf("waited %v for %s: %w", startTimeout, what, err)
+			return fmt.Errorf("timed out after %v waiting for %s: %w", startTimeout, what, err)
 		}
 	}
 }

@@ -36,15 +36,19 @@ func NewCommand(f *cli.Factory) *cobra.Command {
 	o := &options{f: f}
 	cmd := &cobra.Command{
 		Use:   "demo [COMMAND...]",
-		Short: "Start a cluster with broken services, to try ctl",
-		Long: `Start three servers, three clients and the services of a shop on this machine, and run
-them until Ctrl-C. Some services are broken, others hold locks, one node is in
-maintenance mode, and there are keys and intentions to edit. With COMMAND, run it with
-CTL_HTTP_ADDR set to the address of the cluster, and stop the cluster when it ends.
+		Short: "Start a local demo cluster with sample services",
+		Long: `Start a local demo cluster with three servers, three client agents and the
+services of a sample online shop. Some services are broken on purpose, others
+hold locks, and one node is in maintenance mode. There are also KV keys and
+intentions to edit. Press Ctrl-C to stop the demo.
 
-The agents use the addresses 127.0.0.2 to 127.0.0.7, so the demo also runs beside an agent
-on 127.0.0.1. Their data is in a temporary directory that is removed at the end. Only one
-demo runs on a machine: the command uses it if there is one.`,
+If you pass a COMMAND, it runs with CTL_HTTP_ADDR set to the demo cluster's
+address, and the cluster stops when the command exits.
+
+The agents listen on 127.0.0.2 through 127.0.0.7, so the demo can run alongside
+an agent on 127.0.0.1. Their data is stored in a temporary directory that is
+removed on exit. Only one demo can run per host; if one is already running, it
+is reused.`,
 		Example: `ctl demo
 ctl demo ctl dash`,
 		RunE: func(cmd *cobra.Command, args []string) error { return o.run(cmd.Context(), args) },
@@ -90,21 +94,21 @@ func newAPIClient(n node) (*api.Client, error) {
 // last one opens the dashboard.
 func (o *options) printInstructions(leader *agent, dir string) error {
 	ctl := o.f.BinaryName
-	_, err := fmt.Fprintf(o.f.Streams.Out, `The demo is ready: a shop with %d services, some of them broken. Ctrl-C stops it.
-In another terminal, use its agents:
+	_, err := fmt.Fprintf(o.f.Streams.Out, `The demo is ready: a shop with %d services, some of them broken on purpose.
+Press Ctrl-C to stop it. In another terminal, connect to the demo cluster:
 
     export CTL_HTTP_ADDR=%s
 
-Show which checks fail, and why. Then repair the service orders:
+See which checks are failing and why, then fix the orders service:
 
     %s health
     %s kv put %s %d
 
-End the leader, %s. Another server replaces it; it starts again after %v:
+Kill the leader, %s. Another server takes over, and the old leader restarts after %v:
 
     kill -9 %d
 
-The logs of the agents are in %s. Open the dashboard:
+Agent logs are in %s. Open the dashboard:
 
     %s
 
@@ -137,7 +141,7 @@ func (o *options) runDemoCluster(ctx context.Context, command []string) (err err
 	c := newCluster(dir, statusOut, cancel)
 	defer c.wait()
 	defer cancel(nil)
-	fmt.Fprintln(o.f.Streams.Err, "Starting three servers and three clients ...")
+	fmt.Fprintln(o.f.Streams.Err, "Starting three servers and three client agents...")
 	if err := c.startAgents(ctx); err != nil {
 		return err
 	}
@@ -179,7 +183,7 @@ func (o *options) seedAndAwaitChecks(ctx context.Context) error {
 	}
 	for _, e := range seedConfigEntries {
 		if _, _, err := o.client.ConfigEntries().Set(e, new(api.WriteOptions).WithContext(ctx)); err != nil {
-			return fmt.Errorf("write the configuration entry %s/%s: %w", e.GetKind(), e.GetName(), err)
+			return fmt.Errorf("write config entry %s/%s: %w", e.GetKind(), e.GetName(), err)
 		}
 	}
 	owner, err := newAPIClient(maintenanceNode)

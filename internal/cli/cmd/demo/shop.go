@@ -22,10 +22,10 @@ var seedKV = [][2]string{
 	{poolKey, "50"},
 	{"config/payments/provider", "acme-pay"},
 	{"config/search/replicas", "2"},
-	{"config/web/banner", "Black Friday: 20 % off"},
+	{"config/web/banner", "Black Friday: 20% off"},
 	{"config/web/banner", "Free delivery this week"},
-	{"config/web/theme.json", "{\n  \"colour\": \"grey\",\n  \"dark\": false\n}\n"},
-	{"config/web/theme.json", "{\n  \"colour\": \"teal\",\n  \"dark\": true\n}\n"},
+	{"config/web/theme.json", "{\n  \"color\": \"gray\",\n  \"dark\": false\n}\n"},
+	{"config/web/theme.json", "{\n  \"color\": \"teal\",\n  \"dark\": true\n}\n"},
 	{"features/gift-cards", "off"},
 	{"features/one-click-checkout", "on"},
 }
@@ -100,20 +100,20 @@ func servePoolExhausted(s *shop, w http.ResponseWriter, r *http.Request) {
 	pair, _, err := s.client.KV().Get(poolKey, (&api.QueryOptions{AllowStale: true}).WithContext(r.Context()))
 	switch {
 	case err != nil:
-		http.Error(w, "the configuration cannot be read: "+err.Error(), http.StatusInternalServerError)
+		http.Error(w, "cannot read configuration: "+err.Error(), http.StatusInternalServerError)
 		return
 	case pair == nil:
-		http.Error(w, "the configuration has no key "+poolKey, http.StatusInternalServerError)
+		http.Error(w, "missing configuration key "+poolKey, http.StatusInternalServerError)
 		return
 	}
 	size, err := strconv.Atoi(strings.TrimSpace(string(pair.Value)))
 	switch {
 	case err != nil:
-		http.Error(w, fmt.Sprintf("%s is %q, which is not a number", poolKey, pair.Value), http.StatusInternalServerError)
+		http.Error(w, fmt.Sprintf("%s is not a number: %q", poolKey, pair.Value), http.StatusInternalServerError)
 	case size < requiredPoolSize:
 		w.Header().Set("Content-Type", "application/json")
 		w.WriteHeader(http.StatusInternalServerError)
-		fmt.Fprintf(w, `{"error": "connection pool exhausted (%[1]d/%[1]d)", "waiting": %[2]d, "hint": "raise the key %[3]s to %[4]d"}`,
+		fmt.Fprintf(w, `{"error": "connection pool exhausted (%[1]d/%[1]d)", "waiting": %[2]d, "hint": "increase KV key %[3]s to %[4]d"}`,
 			size, requiredPoolSize-size, poolKey, requiredPoolSize)
 	default:
 		serveHealthy(s, w, r)
@@ -141,7 +141,7 @@ func serviceDefinitions(target node) []map[string]any {
 			list = append(list, map[string]any{
 				"name": s.name, "port": s.port, "address": target.address, "tags": []string{s.tag},
 				"check": map[string]any{
-					"name": s.name + " answers", "http": fmt.Sprintf("http://%s:%d/health", target.address, s.port),
+					"name": s.name + " health", "http": fmt.Sprintf("http://%s:%d/health", target.address, s.port),
 					"interval": "2s", "timeout": "1s", "status": api.HealthPassing,
 				},
 			})
@@ -171,10 +171,11 @@ func (s *shop) startHealthEndpoints() error {
 			address := net.JoinHostPort(n.address, strconv.Itoa(svc.port))
 			ln, err := (&net.ListenConfig{}).Listen(context.Background(), "tcp", address)
 			if errors.Is(err, syscall.EADDRNOTAVAIL) { // on macOS
-				return fmt.Errorf("start the service %s: %w. Add the addresses first: for i in 2 3 4 5 6 7; do sudo ifconfig lo0 alias 127.0.0.$i; done", svc.name, err)
+				return fmt.Errorf("start service %s: %w. Add the loopback addresses first: for i in 2 3 4 5 6 7; do sudo "+
+					"ifconfig lo0 alias 127.0.0.$i; done", svc.name, err)
 			}
 			if err != nil {
-				return fmt.Errorf("start the service %s: %w%s", svc.name, err, netutil.DescribePortOwner("tcp", address))
+				return fmt.Errorf("start service %s: %w%s", svc.name, err, netutil.DescribePortOwner("tcp", address))
 			}
 			server := &http.Server{
 				Handler:           http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { handler(s, w, r) }),

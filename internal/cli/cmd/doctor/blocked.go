@@ -17,10 +17,11 @@ func checkBlockedRegistrations(c *clusterState) []finding {
 					Severity: warning,
 					Check:    "sync",
 					Subject:  v.nodeName(),
-					Summary:  fmt.Sprintf("The agent on %s cannot sync its node with the catalog.", v.nodeName()),
+					Summary:  fmt.Sprintf("The agent on %s cannot sync its node to the catalog.", v.nodeName()),
 					Evidence: []string{v.nodeName() + ": " + b.Reason},
-					Fix: fmt.Sprintf("If the agent token is denied, create one with `ctl acl token create -node-identity %s:%s` and set it on that agent "+
-						"with `ctl acl set-agent-token agent`. If another agent has the same name, change node_name.", v.nodeName(), v.self.Config.Datacenter),
+					Fix: fmt.Sprintf("If the agent token was denied, create a new token with `ctl acl token create "+
+						"-node-identity %s:%s` and set it on that agent with `ctl acl set-agent-token agent`. If another agent "+
+						"has the same name, change node_name.", v.nodeName(), v.self.Config.Datacenter),
 				})
 				continue
 			}
@@ -28,9 +29,9 @@ func checkBlockedRegistrations(c *clusterState) []finding {
 			if b.ServiceID == "" {
 				what = "check " + b.CheckID
 			}
-			evidence := fmt.Sprintf("%s: the token of %s is denied: %s", v.nodeName(), cmp.Or(b.CheckID, b.ServiceID), b.Reason)
+			evidence := fmt.Sprintf("%s: the token for %s was denied: %s", v.nodeName(), cmp.Or(b.CheckID, b.ServiceID), b.Reason)
 			if b.OutOfSync {
-				evidence = fmt.Sprintf("%s: the catalog rejected the last change of %s: %s", v.nodeName(), cmp.Or(b.CheckID, b.ServiceID), b.Reason)
+				evidence = fmt.Sprintf("%s: the catalog rejected the last change to %s: %s", v.nodeName(), cmp.Or(b.CheckID, b.ServiceID), b.Reason)
 			}
 			if _, found := index[what]; !found {
 				index[what] = len(list)
@@ -38,9 +39,9 @@ func checkBlockedRegistrations(c *clusterState) []finding {
 					Severity: warning,
 					Check:    "sync",
 					Subject:  v.nodeName() + "/" + cmp.Or(b.ServiceID, b.CheckID),
-					Summary:  fmt.Sprintf("The agent on %s cannot update the %s in the catalog.", v.nodeName(), what),
-					Fix: "Register it again with a valid token that has write permission for it, or deregister it. " +
-						"The agent's own token needs node:write to deregister it and to report its failures.",
+					Summary:  fmt.Sprintf("The agent on %s cannot update %s in the catalog.", v.nodeName(), what),
+					Fix: "Register it again with a valid token that has write permission on it, or deregister it. The agent " +
+						"token requires node:write to deregister it and to report its failures.",
 				})
 			}
 			f := &list[index[what]]

@@ -77,16 +77,16 @@ func checkConnectCA(c *clusterState) []finding {
 		return nil
 	}
 	var list []finding
-	fix := "Rotate it: `ctl connect ca rotate`, docs/how-to/rotate-the-ca.md."
+	fix := "Rotate the root certificate with `ctl connect ca rotate`. See docs/how-to/rotate-the-ca.md."
 	if a.isSecondary() {
 		if !c.datacenters.isReplicationSuspended(a.datacenter, a.primary) { // suspension has its own finding
 			list = a.checkSecondaryDCSigning(c.now)
 		}
-		fix = "Rotate it in the primary datacenter: `ctl connect ca rotate -datacenter " + a.primary + "`, docs/how-to/rotate-the-ca.md."
+		fix = "Rotate the root certificate in the primary datacenter with `ctl connect ca rotate -datacenter " + a.primary + "`. See docs/how-to/rotate-the-ca.md."
 	}
 	for _, root := range a.Roots {
 		if left := root.NotAfter.Sub(c.now); root.Active && !root.NotAfter.IsZero() && left < expirySoon {
-			list = append(list, certExpiryFinding(left, expiryUrgent, "root", "The active root certificate of Connect", fmt.Sprintf("%q ends at %s", root.Name, root.NotAfter.UTC().Format(time.RFC3339)), fix))
+			list = append(list, certExpiryFinding(left, expiryUrgent, "root", "The active service mesh root certificate", fmt.Sprintf("%q is valid until %s", root.Name, root.NotAfter.UTC().Format(time.RFC3339)), fix))
 		}
 	}
 	return list
@@ -95,25 +95,29 @@ func checkConnectCA(c *clusterState) []finding {
 // checkSecondaryDCSigning reports why a secondary datacenter cannot sign certificates that the others accept, now or
 // soon.
 func (a *caState) checkSecondaryDCSigning(now time.Time) []finding {
-	fix := fmt.Sprintf("Join the servers to those of %s (retry_join_wan), or restore the connection to them (8300/tcp). With access control, the servers need a replication token with operator = \"write\" (acl.tokens.replication). `ctl monitor` on the leader shows the reason.", a.primary)
+	fix := fmt.Sprintf("Join the servers to the servers in %s (retry_join_wan), or restore connectivity to them (8300/tcp). "+
+		"If ACLs are enabled, the servers require a replication token with operator = \"write\" "+
+		"(acl.tokens.replication). Run `ctl monitor` on the leader to see the error.", a.primary)
 	var evidence []string
 	if a.primaryErr != nil {
-		evidence = append(evidence, fmt.Sprintf("a request to %s fails: %v", a.primary, a.primaryErr))
+		evidence = append(evidence, fmt.Sprintf("request to %s failed: %v", a.primary, a.primaryErr))
 	}
 	if a.ActiveRootID == "" {
 		return []finding{{
-			warning, "certificate", a.datacenter, fmt.Sprintf("%s cannot sign certificates: it has no intermediate certificate of the primary datacenter %s yet.", a.datacenter, a.primary),
+			warning, "certificate", a.datacenter, fmt.Sprintf("%s cannot sign certificates because it has not received an "+
+				"intermediate certificate from the primary datacenter, %s.", a.datacenter, a.primary),
 			append(evidence, "/v1/connect/ca/roots lists no active root"), fix,
 		}}
 	}
 	if a.primaryRoots != nil && a.primaryRoots.ActiveRootID != a.ActiveRootID {
 		return []finding{{
-			warning, "certificate", a.datacenter, fmt.Sprintf("%s and the primary datacenter %s have different root certificates: their services may not be able to verify each other.", a.datacenter, a.primary),
+			warning, "certificate", a.datacenter, fmt.Sprintf("%s and the primary datacenter, %s, have different root "+
+				"certificates. Their services may not be able to verify each other.", a.datacenter, a.primary),
 			[]string{
-				fmt.Sprintf("active root of %s: %s, trust domain %s", a.datacenter, a.ActiveRootID, a.TrustDomain),
-				fmt.Sprintf("active root of %s: %s, trust domain %s", a.primary, a.primaryRoots.ActiveRootID, a.primaryRoots.TrustDomain),
+				fmt.Sprintf("active root in %s: %s, trust domain %s", a.datacenter, a.ActiveRootID, a.TrustDomain),
+				fmt.Sprintf("active root in %s: %s, trust domain %s", a.primary, a.primaryRoots.ActiveRootID, a.primaryRoots.TrustDomain),
 			},
-			"After a rotation this resolves within seconds. If it persists: " + lowerFirst(fix),
+			"After a CA rotation, this resolves within seconds. If it persists, " + lowerFirst(fix),
 		}}
 	}
 	cert := a.signingIntermediate()
@@ -122,14 +126,14 @@ func (a *caState) checkSecondaryDCSigning(now time.Time) []finding {
 	}
 	if cert.NotBefore.Sub(now) > time.Minute {
 		return []finding{{
-			warning, "certificate", a.datacenter, "The intermediate certificate of " + a.datacenter + " is not valid yet: the certificates that it signs are rejected.",
-			append(evidence, "it is valid from "+cert.NotBefore.UTC().Format(time.RFC3339)),
-			"Synchronize the clocks of the servers in " + a.primary + " and " + a.datacenter + ". It is then renewed within five minutes.",
+			warning, "certificate", a.datacenter, "The intermediate certificate in " + a.datacenter + " is not valid yet, so the certificates it signs are rejected.",
+			append(evidence, "the certificate is valid from "+cert.NotBefore.UTC().Format(time.RFC3339)),
+			"Synchronize the clocks of the servers in " + a.primary + " and " + a.datacenter + ". The certificate will then be renewed within five minutes.",
 		}}
 	}
 	// The intermediate is renewed halfway through its validity.
 	if left := cert.NotAfter.Sub(now); left < cert.NotAfter.Sub(cert.NotBefore)/3 {
-		f := certExpiryFinding(left, expiryUrgent, a.datacenter, "The intermediate certificate of "+a.datacenter, "it ends at "+cert.NotAfter.UTC().Format(time.RFC3339)+" and was not renewed in time", fix)
+		f := certExpiryFinding(left, expiryUrgent, a.datacenter, "The intermediate certificate in "+a.datacenter, "the certificate is valid until "+cert.NotAfter.UTC().Format(time.RFC3339)+" and was not renewed in time", fix)
 		f.Evidence = slices.Concat(f.Evidence, evidence)
 		return []finding{f}
 	}

@@ -53,12 +53,12 @@ func TestSecondaryDatacenterCA(t *testing.T) {
 		{"the primary datacenter is unreachable", secondaryRoots(t, "r1", 200*day), unreachable, "", "", ""},
 		{
 			"no intermediate yet", clitest.Response{Body: `{"ActiveRootID":"","Roots":[]}`}, unreachable,
-			"warning certificate/dc1", "a request to dc0 fails: Unexpected response code: 500 (Remote DC has no server", "replication token",
+			"warning certificate/dc1", "request to dc0 failed: Unexpected response code: 500 (Remote DC has no server", "replication token",
 		},
 		{"an intermediate that is not renewed", secondaryRoots(t, "r1", 100*day), unreachable, "warning certificate/dc1", "was not renewed in time", "8300/tcp"},
 		{"an expired intermediate", secondaryRoots(t, "r1", -day), primaryRoots, "critical certificate/dc1", "was not renewed in time", "8300/tcp"},
-		{"an intermediate that is not valid yet", secondaryRoots(t, "r1", 700*day), primaryRoots, "warning certificate/dc1", "it is valid from", "Synchronize the clocks"},
-		{"another root", secondaryRoots(t, "r2", 300*day), primaryRoots, "warning certificate/dc1", "active root of dc0: r1", "After a rotation"},
+		{"an intermediate that is not valid yet", secondaryRoots(t, "r1", 700*day), primaryRoots, "warning certificate/dc1", "the certificate is valid from", "Synchronize the clocks"},
+		{"another root", secondaryRoots(t, "r2", 300*day), primaryRoots, "warning certificate/dc1", "active root in dc0: r1", "After a CA rotation"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			r, _ := runDoctor(t, healthyResponses(responses{selfURL: self, rootsURL: c.here, primaryURL: c.primary}))

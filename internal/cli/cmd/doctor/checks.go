@@ -33,7 +33,7 @@ func checkUnreachableAgents(c *clusterState) []finding {
 		if v.err != nil && v.explicit {
 			list = append(list, finding{
 				warning, "agent", v.address, "The agent at " + v.address + " could not be queried.", []string{v.err.Error()},
-				"Start it, or remove the address from -addr or from the context (`ctl context show`).",
+				"Start the agent, or remove its address from -addr or from the context (see `ctl context show`).",
 			})
 		}
 	}
@@ -50,11 +50,11 @@ func checkLeader(c *clusterState) []finding {
 	for _, v := range c.localDCViews() {
 		switch {
 		case v.leaderErr != nil:
-			without = append(without, fmt.Sprintf("%s cannot report the leader: %v", v.nameAndAddress(), v.leaderErr))
+			without = append(without, fmt.Sprintf("cannot get the leader from %s: %v", v.nameAndAddress(), v.leaderErr))
 		case v.leader == "":
-			without = append(without, v.nameAndAddress()+" knows no leader")
+			without = append(without, v.nameAndAddress()+" has no known leader")
 		case c.hasLostQuorum(): // the agent does not know yet that the leader has exited or lost its quorum
-			without = append(without, fmt.Sprintf("%s still reports the leader %s", v.nameAndAddress(), v.leader))
+			without = append(without, fmt.Sprintf("%s still reports %s as the leader", v.nameAndAddress(), v.leader))
 		default:
 			leaders[v.leader] = append(leaders[v.leader], v.nameAndAddress())
 			continue
@@ -67,28 +67,31 @@ func checkLeader(c *clusterState) []finding {
 	case len(leaders) > 1:
 		var evidence []string
 		for _, leader := range slices.Sorted(maps.Keys(leaders)) {
-			evidence = append(evidence, leader+" for "+strings.Join(leaders[leader], ", "))
+			evidence = append(evidence, leader+" is the leader according to "+strings.Join(leaders[leader], ", "))
 		}
 		return []finding{{
 			critical, "leader", "", "Agents report different leaders.", evidence,
-			"During an election this resolves within seconds. If it persists, the network is partitioned: restore connections to the server RPC port (8300) between the servers.",
+			"During an election, this resolves within seconds. If it persists, the network is partitioned. Restore " +
+				"connectivity between the servers on the server RPC port (8300).",
 		}}
 	case len(leaders) == 1 && unexplained > 0:
 		return []finding{{
-			critical, "leader", "", "Some agents know no leader.", without,
-			"Restore their connections to the servers: gossip (8301) and server RPC (8300); `ctl monitor` on each agent shows the errors.",
+			critical, "leader", "", "Some agents have no known leader.", without,
+			"Restore their connectivity to the servers on the gossip (8301) and server RPC (8300) ports. Run `ctl monitor` on " +
+				"each agent to see the errors.",
 		}}
 	case len(leaders) == 1:
 		return nil
 	case !slices.ContainsFunc(c.localDCViews(), func(v *agentView) bool { return !v.isClientCutOffFromServers() || v.filtered || len(v.members) > 1 }):
 		return []finding{{
-			critical, "join", c.localDCViews()[0].nodeName(), c.localDCViews()[0].nodeName() + " has not joined a cluster, so it knows no server.", without,
-			"Run `ctl join ADDRESS` with the address of any member, and add the servers to retry_join so that it joins after a restart.",
+			critical, "join", c.localDCViews()[0].nodeName(), c.localDCViews()[0].nodeName() + " has not joined a cluster and has no known servers.", without,
+			"Run `ctl join ADDRESS` with the address of any member. Add the servers to retry_join so that the agent rejoins after a restart.",
 		}}
 	case !slices.ContainsFunc(c.localDCViews(), func(v *agentView) bool { return !v.isClientCutOffFromServers() }):
 		return []finding{{
-			critical, "leader", "", "No server answers the agents that were queried, so the state of the cluster is unknown.", without,
-			"Restore their connections to the servers: gossip (8301) and server RPC (8300). To see the state of the cluster, query a server (-addr).",
+			critical, "leader", "", "The queried agents cannot reach any server, so the cluster state is unknown.", without,
+			"Restore their connectivity to the servers on the gossip (8301) and server RPC (8300) ports. To see the cluster " +
+				"state, query a server directly with -addr.",
 		}}
 	}
 	return []finding{c.diagnoseNoLeader(without)}
@@ -111,7 +114,9 @@ func (c *clusterState) diagnoseNoLeader(evidence []string) finding {
 		if expect != "" {
 			f.Evidence = append(f.Evidence, "bootstrap_expect is "+expect)
 		}
-		f.Fix = "If these servers are to join an existing cluster, correct their retry_join: it must contain one of its servers. For a new cluster start bootstrap_expect servers, all with the same bootstrap_expect, gossip key and retry_join; `ctl monitor` on a server shows what it is waiting for."
+		f.Fix = "To join an existing cluster, make sure retry_join on these servers lists at least one of its servers. To " +
+			"form a new cluster, start as many servers as bootstrap_expect specifies, all with the same " +
+			"bootstrap_expect, gossip encryption key and retry_join. Run `ctl monitor` on a server to see what it is waiting for."
 		return f
 	}
 	voters, alive, need := c.servers.Voters, c.servers.Alive, c.servers.QuorumSize()
@@ -120,34 +125,38 @@ func (c *clusterState) diagnoseNoLeader(evidence []string) finding {
 		m := c.memberForRaftPeer(s)
 		switch exitEvidence := c.exited[raftPeerName(s, m)]; {
 		case m == nil && c.raftFrom.filtered:
-			missing = append(missing, fmt.Sprintf("%s (%s) does not answer the other servers", raftPeerName(s, m), s.Address))
+			missing = append(missing, fmt.Sprintf("%s (%s) is not responding to the other servers", raftPeerName(s, m), s.Address))
 		case !isAlive(m):
-			missing = append(missing, fmt.Sprintf("%s (%s) is %s according to %s", raftPeerName(s, m), s.Address, memberStatusName(m), c.raftFrom.nameAndAddress()))
+			missing = append(missing, fmt.Sprintf("gossip status of %s (%s): %s, according to %s", raftPeerName(s, m), s.Address, memberStatusName(m), c.raftFrom.nameAndAddress()))
 		case exitEvidence != nil:
 			missing = append(missing, exitEvidence...)
 		default:
-			missing = append(missing, fmt.Sprintf("%s (%s) does not answer the other servers, although gossip reports it alive", raftPeerName(s, m), s.Address))
+			missing = append(missing, fmt.Sprintf("%s (%s) is not responding to the other servers, although gossip reports it as alive", raftPeerName(s, m), s.Address))
 		}
 	}
 	if alive >= need {
-		f.Evidence = append(f.Evidence, fmt.Sprintf("%d of %d voting servers are alive, enough for a leader", alive, voters))
-		f.Fix = "During an election this resolves within seconds. If it persists, restore connections to the server RPC port (8300) between the servers; `ctl monitor` on each server shows the errors."
+		f.Evidence = append(f.Evidence, fmt.Sprintf("%d of %d voting servers are alive, enough to elect a leader", alive, voters))
+		f.Fix = "During an election, this resolves within seconds. If it persists, restore connectivity between the servers " +
+			"on the server RPC port (8300). Run `ctl monitor` on each server to see the errors."
 		return f
 	}
 	f.Check = "quorum"
-	f.Summary = fmt.Sprintf("No quorum: %d of %d voting servers alive, %d needed; writes are not possible.", alive, c.servers.Wanted, need)
+	f.Summary = fmt.Sprintf("No quorum: %d of %d voting servers are alive, %d needed. The cluster cannot accept writes.", alive, c.servers.Wanted, need)
 	f.Evidence = append(f.Evidence, missing...)
 	if from := c.raftFrom; !from.mayHaveOtherLiveMembers() && len(from.joinFailures()) > 0 {
-		f.Fix = fmt.Sprintf("Check whether the other servers are running. If they are, correct retry_join of %s, or open the gossip port (8301, TCP and UDP) between them. Otherwise restart", from.nodeName())
+		f.Fix = fmt.Sprintf("Check whether the other servers are running. If they are, correct retry_join on %s, or open the "+
+			"gossip port (8301, TCP and UDP) between the servers. Otherwise, restart", from.nodeName())
 	} else {
 		f.Fix = "Start"
 	}
-	f.Fix += fmt.Sprintf(" %d or more of the missing servers, with their data directories. If they run, restore the network between them and the others instead. Only if these are permanently lost, follow \"A majority lost for good\" in docs/how-to/disaster-recovery.md.", need-alive)
+	f.Fix += fmt.Sprintf(" at least %d of the missing servers with their existing data directories. If they are already "+
+		"running, restore their network connectivity instead. If they are permanently lost, recover from the loss "+
+		"of quorum as described in docs/how-to/disaster-recovery.md.", need-alive)
 	return f
 }
 
 // restoreQuorumAdvice is the advice for a lost server while there is no leader.
-const restoreQuorumAdvice = "restore the quorum first, as described in docs/how-to/disaster-recovery.md: only a leader can remove a Raft peer"
+const restoreQuorumAdvice = "restore quorum first, because only a leader can remove a Raft peer. See docs/how-to/disaster-recovery.md"
 
 // hasLeader reports whether the cluster has a leader. c.servers must not be nil.
 func (c *clusterState) hasLeader() bool {
@@ -199,12 +208,12 @@ func raftPeerName(s *health.Server, m *consulapi.AgentMember) string {
 
 func memberStatusName(m *consulapi.AgentMember) string {
 	if m == nil {
-		return "no member"
+		return "not a member"
 	}
 	if i := m.Status; i > 0 && i < 5 {
 		return [...]string{"", "alive", "leaving", "left", "failed"}[i]
 	}
-	return "in an unknown state"
+	return "unknown"
 }
 
 // checkStaleRaftPeers finds Raft peers that no longer exist: they count towards the quorum but never
@@ -221,21 +230,24 @@ func checkStaleRaftPeers(c *clusterState) []finding {
 		}
 		if by := c.replacementForRaftPeer(s); m == nil && by != nil {
 			list = append(list, finding{
-				warning, "stale-peer", by.Name, fmt.Sprintf("%s was replaced: the new server is joining Raft, and the old peer still counts towards the quorum.", by.Name),
-				[]string{fmt.Sprintf("raft has %s at %s (voter: %t)", s.ID, s.Address, s.Voter), fmt.Sprintf("the server there now has id %s", raftID(by))},
-				"The leader removes the old peer within seconds. If it persists, the cluster has no leader, or `ctl monitor` on the leader shows the reason.",
+				warning, "stale-peer", by.Name, fmt.Sprintf("%s was replaced. The new server is joining Raft, and the old "+
+					"peer still counts toward quorum.", by.Name),
+				[]string{fmt.Sprintf("the Raft configuration lists %s at %s (voter: %t)", s.ID, s.Address, s.Voter), fmt.Sprintf("the server at that address now has ID %s", raftID(by))},
+				"The leader normally removes the old peer within seconds. If this persists, check that the cluster has a " +
+					"leader, and run `ctl monitor` on the leader to see the error.",
 			})
 			continue
 		}
-		fix := "If it is running, it cannot join: check its gossip key and the gossip port (8301). If it is permanently lost"
+		fix := "If the server is running, it is unable to join; check its gossip encryption key and the gossip port (8301). " +
+			"If it is permanently lost"
 		if c.hasLeader() {
-			fix += ", remove it: " + removeRaftPeerAdvice(s.ID)
+			fix += ", remove it with " + removeRaftPeerAdvice(s.ID)
 		} else {
 			fix += ", " + restoreQuorumAdvice
 		}
 		list = append(list, finding{
-			warning, "stale-peer", raftPeerName(s, m), fmt.Sprintf("%s is a Raft peer, but no running server: it counts towards the quorum and never votes.", raftPeerName(s, m)),
-			[]string{fmt.Sprintf("raft has %s at %s (voter: %t)", s.ID, s.Address, s.Voter), fmt.Sprintf("it is %s according to %s", memberStatusName(m), c.raftFrom.nameAndAddress())},
+			warning, "stale-peer", raftPeerName(s, m), fmt.Sprintf("%s is a stale Raft peer: it counts toward quorum but never votes.", raftPeerName(s, m)),
+			[]string{fmt.Sprintf("the Raft configuration lists %s at %s (voter: %t)", s.ID, s.Address, s.Voter), fmt.Sprintf("gossip status: %s, according to %s", memberStatusName(m), c.raftFrom.nameAndAddress())},
 			fix + ".",
 		})
 	}
@@ -251,18 +263,20 @@ func checkFailedMembers(c *clusterState) []finding {
 		}
 		m := o.member
 		f := finding{
-			Severity: warning, Check: "member", Subject: m.Name, Summary: fmt.Sprintf("The client %s has failed.", m.Name),
-			Fix: fmt.Sprintf("Restart the agent on %s, or restore its network connection (gossip port 8301, TCP and UDP); if it crashed, the end of its log shows the reason. If it is permanently lost: `ctl force-leave %s`", m.Name, m.Name),
+			Severity: warning, Check: "member", Subject: m.Name, Summary: fmt.Sprintf("Client agent %s has failed.", m.Name),
+			Fix: fmt.Sprintf("Restart the agent on %s, or restore its network connectivity (gossip port 8301, TCP and UDP). "+
+				"If it crashed, check the end of its log for the cause. If the node is permanently lost, run `ctl force-leave %s`", m.Name, m.Name),
 		}
 		if exitEvidence != nil {
-			f.Fix = fmt.Sprintf("Restart the agent on %s; the end of its log shows why it ended. If it is permanently lost: `ctl force-leave %s`", m.Name, m.Name)
+			f.Fix = fmt.Sprintf("Restart the agent on %s, and check the end of its log to see why it exited. If the node is "+
+				"permanently lost, run `ctl force-leave %s`", m.Name, m.Name)
 		}
 		f.Evidence = slices.Clone(exitEvidence)
 		for _, v := range o.failed {
 			f.Evidence = append(f.Evidence, fmt.Sprintf("%s reports %s (%s) as failed", v.nameAndAddress(), m.Name, m.Addr))
 		}
 		if m.Tags["role"] == api.RoleServer {
-			f.Summary = fmt.Sprintf("The server %s has failed.", m.Name)
+			f.Summary = fmt.Sprintf("Server %s has failed.", m.Name)
 			if c.servers == nil || !c.servers.HasQuorum() {
 				f.Severity = critical
 			}
@@ -274,18 +288,19 @@ func checkFailedMembers(c *clusterState) []finding {
 				f.Evidence = append(f.Evidence, text)
 			}
 			if id := raftID(m); id != "" && c.servers != nil && slices.ContainsFunc(c.servers.Raft, func(s *health.Server) bool { return s.ID == id }) {
-				f.Evidence = append(f.Evidence, "it is still a Raft peer and counts towards the quorum")
+				f.Evidence = append(f.Evidence, "the server is still a Raft peer and counts toward quorum")
 				if c.hasLeader() {
-					f.Fix += ", and if it remains a Raft peer " + removeRaftPeerAdvice(id)
+					f.Fix += ". If it is still a Raft peer after that, run " + removeRaftPeerAdvice(id)
 				} else {
-					f.Fix = fmt.Sprintf("Restart the agent on %s with its data directory, or restore its network connection. If it is permanently lost, %s", m.Name, restoreQuorumAdvice)
+					f.Fix = fmt.Sprintf("Restart the agent on %s with its existing data directory, or restore its network "+
+						"connectivity. If the server is permanently lost, %s", m.Name, restoreQuorumAdvice)
 				}
 			}
 		}
 		f.Fix += "."
 		if m.Tags["role"] != api.RoleServer && c.services.InMaintenance(m.Name) {
-			f.Severity, f.Summary = note, fmt.Sprintf("The client %s is off, in maintenance mode.", m.Name)
-			f.Fix = "None, if it was stopped for the maintenance. Otherwise: " + lowerFirst(f.Fix)
+			f.Severity, f.Summary = note, fmt.Sprintf("Client agent %s is down and in maintenance mode.", m.Name)
+			f.Fix = "No action is needed if it was stopped for maintenance. Otherwise, " + lowerFirst(f.Fix)
 		}
 		list = append(list, f)
 	}
@@ -327,28 +342,30 @@ func checkAutopilotHealth(c *clusterState) []finding {
 		if isOnlyHeartbeatLate(s, leader) {
 			list = append(list, finding{
 				Severity: note, Check: "server", Subject: s.Name,
-				Summary:  fmt.Sprintf("The server %s heard from the leader later than autopilot's limit.", s.Name),
-				Evidence: []string{"last contact with the leader " + s.LastContact.String() + " ago"},
-				Fix:      "None, if it happens now and then on busy machines. Otherwise check the server's load and network; `ctl operator autopilot get-config` shows the limit.",
+				Summary:  fmt.Sprintf("Server %s exceeded autopilot's threshold for last contact with the leader.", s.Name),
+				Evidence: []string{"last contact with the leader was " + s.LastContact.String() + " ago"},
+				Fix: "No action is needed if this happens only occasionally on busy hosts. Otherwise, check the server's " +
+					"load and network. Run `ctl operator autopilot get-config` to see the threshold.",
 			})
 			continue
 		}
 		f := finding{
 			Severity: warning, Check: "server", Subject: s.Name,
-			Summary: fmt.Sprintf("The server %s is alive but unhealthy: it does not keep up with the leader.", s.Name),
-			Fix:     "After a start this resolves by itself. If it persists, check the server's disk and network, and its log with `ctl monitor -http-addr ADDRESS`; `ctl operator autopilot get-config` shows the limits.",
+			Summary: fmt.Sprintf("Server %s is alive but unhealthy: it is not keeping up with the leader.", s.Name),
+			Fix: "This is normal shortly after a server starts. If it persists, check the server's disk and network, and " +
+				"watch its log with `ctl monitor -http-addr ADDRESS`. Run `ctl operator autopilot get-config` to see the thresholds.",
 		}
 		switch {
 		case s.LastContact == nil:
 		case s.LastContact.Duration() > neverContactedThreshold:
-			f.Evidence = append(f.Evidence, "the leader has had no contact with it")
+			f.Evidence = append(f.Evidence, "the server has had no contact with the leader")
 		default:
-			f.Evidence = append(f.Evidence, "last contact with the leader "+s.LastContact.String()+" ago")
+			f.Evidence = append(f.Evidence, "last contact with the leader was "+s.LastContact.String()+" ago")
 		}
 		if leader.LastIndex > s.LastIndex {
-			f.Evidence = append(f.Evidence, fmt.Sprintf("it is %d log entries behind", leader.LastIndex-s.LastIndex))
+			f.Evidence = append(f.Evidence, fmt.Sprintf("the server is %d Raft log entries behind the leader", leader.LastIndex-s.LastIndex))
 		}
-		f.Evidence = append(f.Evidence, "autopilot calls it unhealthy; status "+string(s.Status))
+		f.Evidence = append(f.Evidence, "autopilot reports the server as unhealthy, with status "+string(s.Status))
 		list = append(list, f)
 	}
 	return list
@@ -376,7 +393,8 @@ func checkMixedVersions(c *clusterState) []finding {
 		evidence = append(evidence, fmt.Sprintf("%s: %s", build, text))
 	}
 	return []finding{{
-		warning, "version", "", fmt.Sprintf("Members run %d different versions.", len(builds)), evidence,
-		"Finish the upgrade: servers first, the leader last, then clients. `ctl members -detailed` shows the builds.",
+		warning, "version", "", fmt.Sprintf("Members are running %d different versions.", len(builds)), evidence,
+		"Finish the upgrade: first the followers, then the leader, then the client agents. Run `ctl members -detailed` to see " +
+			"each member's version.",
 	}}
 }

@@ -234,23 +234,28 @@ func checkGossipConnectivity(c *clusterState) []finding {
 }
 
 func (c *clusterState) describeBrokenLink(state linkState, from, to string) (summary, fix string) {
-	const open = "Open the gossip port (8301 by default), UDP and TCP, "
+	const open = "Open the gossip port (8301 by default) for UDP and TCP "
 	switch state {
 	case linkForwardBlocked, linkReverseBlocked:
 		return fmt.Sprintf("Gossip is blocked in one direction: packets from %s do not reach %s, but the reverse direction works.", from, to),
-			fmt.Sprintf(open+"from %s to %s: check the outgoing firewall rules of the first, the incoming rules of the others, and the network between them.", from, to)
+			fmt.Sprintf(open+"from %s to %s. Check the outbound firewall rules on the sender, the inbound rules on the "+
+				"receivers, and the network between them.", from, to)
 	case linkBothBlocked:
-		return fmt.Sprintf("Gossip is blocked in both directions between %s and %s, although both answer HTTP requests.", from, to),
-			fmt.Sprintf(open+"in both directions between %s and %s: check firewalls, routes, and the address that each advertises (`ctl members`).", from, to)
+		return fmt.Sprintf("Gossip is blocked in both directions between %s and %s, although both respond to HTTP requests.", from, to),
+			fmt.Sprintf(open+"in both directions between %s and %s. Check firewalls, routes and each agent's advertise "+
+				"address (see `ctl members`).", from, to)
 	case linkNoAck:
-		return fmt.Sprintf("Packets arrive in both directions between %s and %s, but pings are not answered.", from, to),
-			"Compare the address and port that each advertises (advertise_addr, `ctl members`) with those it listens on, and the gossip keys; an overloaded agent may also answer too late."
+		return fmt.Sprintf("Packets arrive in both directions between %s and %s, but pings get no response.", from, to),
+			"Check that each agent advertises the address and port it listens on (see advertise_addr and `ctl members`), and " +
+				"that their gossip encryption keys match. An overloaded agent can also respond too slowly."
 	case linkTCPBlocked:
-		return fmt.Sprintf("Gossip of %s reaches %s over UDP, but not over TCP.", from, to),
-			fmt.Sprintf("Open the gossip port (8301 by default) for TCP from %s to %s: without it agents join and synchronise their state unreliably or not at all.", from, to)
+		return fmt.Sprintf("Gossip from %s reaches %s over UDP, but not over TCP.", from, to),
+			fmt.Sprintf("Open the gossip port (8301 by default) for TCP from %s to %s. Agents need TCP to join and sync their state reliably.", from, to)
 	default:
-		return fmt.Sprintf("%s gets no response to its gossip from %s, which is marked as alive: it has just stopped, or only other agents can reach it.", from, to),
-			fmt.Sprintf("Check whether the agent is still running (`systemctl status ctl` on %s), and start it if not. If it is, query it, too (-addr), to find the blocked direction. "+open+"in both directions between them.", to)
+		return fmt.Sprintf("%s gets no gossip response from %s, which is marked as alive. Either that agent has just stopped, "+
+				"or only other agents can reach it.", from, to),
+			fmt.Sprintf("Check whether the agent is still running (`systemctl status ctl` on %s), and start it if it is not. "+
+				"If it is running, add it with -addr to find out which direction is blocked. "+open+"in both directions between the two agents.", to)
 	}
 }
 

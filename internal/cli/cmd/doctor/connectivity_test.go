@@ -61,7 +61,7 @@ func TestLinkStates(t *testing.T) {
 		},
 		{
 			"each hears the other", probeJSON("s2", noResponse, "", "0"), probeJSON("s1", noResponse, "", "0"),
-			"critical gossip/s1", "pings are not answered", "advertise_addr",
+			"critical gossip/s1", "pings get no response", "advertise_addr",
 		},
 		{
 			"one ping was lost", probeJSON("s2", noResponse, "", "0"), probeJSON("s1", "", "", "0"),
@@ -77,7 +77,7 @@ func TestLinkStates(t *testing.T) {
 		},
 		{
 			"s2 is silent and was not asked", probeJSON("s2", noResponse, noResponse, "60"), "",
-			"critical gossip/s1", "it has just stopped, or only other agents can reach it", "Check whether the agent is still running",
+			"critical gossip/s1", "that agent has just stopped, or only other agents can reach it", "Check whether the agent is still running",
 		},
 		{
 			"s2 was not asked, and is heard", probeJSON("s2", noResponse, noResponse, "0"), "",
@@ -85,11 +85,11 @@ func TestLinkStates(t *testing.T) {
 		},
 		{
 			"s2 has ended: heard lately, and now its host refuses connections", probeJSON("s2", noResponse, "connect: connection refused", "2"), "",
-			"warning member/s2", "The server s2 has failed", "Restart the agent on s2",
+			"warning member/s2", "Server s2 has failed", "Restart the agent on s2",
 		},
 		{
 			"s2 was never heard and is refused, which may be a firewall", probeJSON("s2", noResponse, "connect: connection refused", "null"), "",
-			"critical gossip/s1", "it has just stopped, or only other agents can reach it", "Check whether the agent is still running",
+			"critical gossip/s1", "that agent has just stopped, or only other agents can reach it", "Check whether the agent is still running",
 		},
 		{
 			"a failed member that was not asked", strings.Replace(probeJSON("s2", noResponse, noResponse, "60"), `"Status":1`, `"Status":4`, 1), "",
@@ -137,7 +137,7 @@ func TestAServerThatHangs(t *testing.T) {
 	a := probeResponses("s2", probeJSON("s2", noResponse, "", "1"))
 	a[raftURL] = raftResponseWithIndexes(900, 0, 900)
 	r, _ := runDoctor(t, healthyResponses(a))
-	if r.findingNames() != "warning member/s2" || !strings.Contains(r.Findings[0].Evidence[0], "s2 answers neither the other servers nor s1") || r.State != "Leader s1; 2 of 3 servers, none may fail" {
+	if r.findingNames() != "warning member/s2" || !strings.Contains(r.Findings[0].Evidence[0], "s2 is not responding to the other servers or to s1") || r.State != "Leader s1; 2 of 3 servers, failure tolerance 0" {
 		t.Errorf("got %+v", r)
 	}
 }
@@ -168,30 +168,30 @@ func TestGossipKeys(t *testing.T) {
 		found                  string
 		summary, evidence, fix string
 	}{
-		{"another key", rejected("10.0.0.66", "other-key", "20"), "critical gossip-key/10.0.0.66", "has a different gossip key", "refused gossip from 10.0.0.66 7 times, most recently 20s ago", "block its access to the gossip port"},
-		{"no key there", rejected("10.0.0.66", "no-key-there", "2"), "critical gossip-key/10.0.0.66", "has no gossip key", "most recently 2.0 s ago: it is not encrypted", "Set encrypt"},
-		{"no key here", rejected("10.0.0.66", "no-key-here", "2"), "critical gossip-key/10.0.0.66", "the others have none", "this agent has no key", "encrypt-gossip.md"},
+		{"another key", rejected("10.0.0.66", "other-key", "20"), "critical gossip-key/10.0.0.66", "uses a different gossip encryption key", "rejected gossip from 10.0.0.66 7 times, most recently 20s ago", "block its access to the gossip port"},
+		{"no key there", rejected("10.0.0.66", "no-key-there", "2"), "critical gossip-key/10.0.0.66", "has no gossip encryption key", "most recently 2.0 s ago: the gossip is not encrypted", "set encrypt to the cluster's key"},
+		{"no key here", rejected("10.0.0.66", "no-key-here", "2"), "critical gossip-key/10.0.0.66", "the other agents do not", "this agent has no key", "encrypt-gossip.md"},
 		{"a key of long ago", rejected("10.0.0.66", "other-key", "900"), "", "", "", ""},
 		{"a host that has joined since", rejected("10.0.0.2", "other-key", "90"), "", "", "", ""},
-		{"a member with another key", rejected("10.0.0.2", "other-key", "9"), "critical gossip-key/s2", "s2 (10.0.0.2) has a different", "7 times", "s2 (10.0.0.2)"},
+		{"a member with another key", rejected("10.0.0.2", "other-key", "9"), "critical gossip-key/s2", "s2 (10.0.0.2) uses a different", "7 times", "s2 (10.0.0.2)"},
 		{"no gossip at all", rejected("10.0.0.66", "unreadable", "9"), "", "", "", ""},
-		{"it cannot join because of a different key", alone("other-key"), "critical gossip-key/s1", "s1 (10.0.0.1) has a different", "tried 4 times to join, and is alone: 10.0.0.2:8301: why not", "local.keyring"},
-		{"it cannot join without a key", alone("no-key-here"), "critical gossip-key/s1", "s1 (10.0.0.1) has no gossip key", "tried 4 times", "Set encrypt"},
-		{"it cannot join members without a key", alone("no-key-there"), "critical gossip-key/s1", "s1 (10.0.0.1) has a gossip key, and the others have none", "tried 4 times", "encrypt-gossip.md"},
-		{"it cannot join for another reason", alone(""), "critical join/s1", "has not joined a cluster", "bootstrap_expect is 3", "Correct the addresses in retry_join"},
-		{"its data_dir is a copy", alone("copied-data-dir"), "critical join/s1", "is a copy", "tried 4 times", "Stop s1, empty its whole data_dir"},
-		{"it belongs to another cluster", alone("other-cluster"), "critical join/s1", "another cluster", "tried 4 times", "save the data that only s1 has"},
-		{"its name is kept for another", alone("name-kept"), "critical join/s1", "has just failed", "tried 4 times", "Wait"},
+		{"it cannot join because of a different key", alone("other-key"), "critical gossip-key/s1", "s1 (10.0.0.1) uses a different", "failed to join after 4 attempts: 10.0.0.2:8301: why not", "local.keyring"},
+		{"it cannot join without a key", alone("no-key-here"), "critical gossip-key/s1", "s1 (10.0.0.1) cannot join because it has no gossip encryption key", "failed to join after 4 attempts", "set encrypt to the cluster's key"},
+		{"it cannot join members without a key", alone("no-key-there"), "critical gossip-key/s1", "s1 (10.0.0.1) cannot join because it has a gossip encryption key and the other agents do not", "failed to join after 4 attempts", "encrypt-gossip.md"},
+		{"it cannot join for another reason", alone(""), "critical join/s1", "has not joined a cluster", "bootstrap_expect is 3", "Make sure retry_join lists the addresses of running servers"},
+		{"its data_dir is a copy", alone("copied-data-dir"), "critical join/s1", "is a copy", "failed to join after 4 attempts", "Stop s1, delete everything in its data_dir"},
+		{"it belongs to another cluster", alone("other-cluster"), "critical join/s1", "a different cluster", "failed to join after 4 attempts", "back up any data that exists only on s1"},
+		{"its name is kept for another", alone("name-kept"), "critical join/s1", "failed recently", "failed to join after 4 attempts", "Wait"},
 		{
 			"a server with data that reaches nobody", mergeResponses(alone(""), responses{
 				membersURL:          jsonArrayResponse(strings.Replace(serverMemberJSON(1, 1), `"role"`, `"cluster":"red","role"`, 1)),
 				raftURL + "?stale=": raftResponse(""),
 			}),
-			"critical quorum, warning stale-peer/s2, warning stale-peer/s3, warning join/s1", "No quorum", "s2 (10.0.0.2:8300) is no member", "Check whether the other servers are running",
+			"critical quorum, warning stale-peer/s2, warning stale-peer/s3, warning join/s1", "No quorum", "gossip status of s2 (10.0.0.2:8300): not a member", "Check whether the other servers are running",
 		},
 		{
 			"an address to join that is refused", mergeResponses(rejected("10.0.0.66", "other-key", "20"), responses{selfURL: selfResponse("s1", joins, "true")}),
-			"critical gossip-key/10.0.0.66", "", "refused", "",
+			"critical gossip-key/10.0.0.66", "", "rejected", "",
 		},
 		{
 			"a failed member that is refused", mergeResponses(rejected("10.0.0.3", "other-key", "20"), responses{membersURL: jsonArrayResponse(serverMemberJSON(1, 1), serverMemberJSON(2, 1), serverMemberJSON(3, 4))}),
@@ -247,9 +247,9 @@ func TestNameConflicts(t *testing.T) {
 		found     string
 		fix       string
 	}{
-		{"asked at a server", responses{diagnoseURL: gossipDiagnosisResponse(nil, conflict(false, "4"))}, "critical name/WEB01", "Set another node_name"},
-		{"asked at the one that is refused", rejected(conflict(false, "4")), "critical name/WEB01", "Set another node_name"},
-		{"a copied data directory", responses{diagnoseURL: gossipDiagnosisResponse(nil, conflict(true, "90"))}, "critical name/WEB01", "empty its whole data_dir"},
+		{"asked at a server", responses{diagnoseURL: gossipDiagnosisResponse(nil, conflict(false, "4"))}, "critical name/WEB01", "Change node_name"},
+		{"asked at the one that is refused", rejected(conflict(false, "4")), "critical name/WEB01", "Change node_name"},
+		{"a copied data directory", responses{diagnoseURL: gossipDiagnosisResponse(nil, conflict(true, "90"))}, "critical name/WEB01", "delete everything in its data_dir"},
 		{"an agent that moved a moment ago", responses{diagnoseURL: gossipDiagnosisResponse(nil, conflict(true, "4"))}, "", ""},
 		{"the one that has the name does not answer", holderDown, "critical name/WEB01, critical gossip/s1", "Wait a minute"},
 		{
@@ -270,7 +270,7 @@ func TestNameConflicts(t *testing.T) {
 			if c.found == "" {
 				return
 			}
-			summary := "10.0.0.5:8301 is a member, the one at 10.0.0.6:8301 was refused"
+			summary := "10.0.0.5:8301 is a member, and the agent at 10.0.0.6:8301 was rejected"
 			if strings.HasPrefix(c.fix, "Wait") {
 				summary = "The agent at 10.0.0.6:8301 is waiting for the name WEB01"
 			}

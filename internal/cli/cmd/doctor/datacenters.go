@@ -76,8 +76,8 @@ func checkFederatedDatacenters(c *clusterState) []finding {
 			list = append(list, *f)
 		} else if d.RoundTrip != nil && d.Leader == "" {
 			list = append(list, finding{
-				warning, "datacenter", d.Name, "The datacenter " + d.Name + " has no leader.", []string{"according to its servers, asked by a server of " + localDC},
-				"`ctl doctor -http-addr ADDRESS` with the address of one of its agents shows the reason.",
+				warning, "datacenter", d.Name, "Datacenter " + d.Name + " has no leader.", []string{"reported by its servers when queried from " + localDC},
+				"Run `ctl doctor -http-addr ADDRESS` against an agent in that datacenter to find the cause.",
 			})
 		}
 		for _, back := range c.datacenters.reports[d.Name] {
@@ -97,21 +97,25 @@ func unreachableServersFinding(from string, to *health.Datacenter) *finding {
 		switch {
 		case s.Error == "":
 		case s.Status == "alive":
-			members = append(members, at+" is alive according to gossip; a request from "+from+" fails: "+s.Error)
+			members = append(members, at+" is alive according to gossip, but a request from "+from+" failed: "+s.Error)
 		default:
-			down = append(down, at+" is "+s.Status)
+			down = append(down, at+" has gossip status "+s.Status)
 		}
 	}
 	switch {
 	case len(members) > 0:
 		return &finding{
-			warning, "datacenter", to.Name, fmt.Sprintf("%d of %d servers of %s are members of the WAN pool, but requests from %s do not reach them.", len(members), len(to.Servers), to.Name, from), members,
-			"Check that these servers are running. If so, requests use another port than gossip: open the server port (8300/tcp) between the servers of both datacenters. If an address above is private, set advertise_addr_wan on that server to one that the other datacenter reaches.",
+			warning, "datacenter", to.Name, fmt.Sprintf("%d of %d servers in %s are members of the WAN gossip pool, but "+
+				"requests from %s do not reach them.", len(members), len(to.Servers), to.Name, from), members,
+			"Check that these servers are running. Requests use a different port than gossip, so also open the server RPC " +
+				"port (8300/tcp) between the servers in both datacenters. If an address listed above is private, set " +
+				"advertise_addr_wan on that server to an address that the other datacenter can reach.",
 		}
 	case len(down) == len(to.Servers) && len(down) > 0:
 		return &finding{
-			warning, "datacenter", to.Name, fmt.Sprintf("No server of %s can be reached from %s.", to.Name, from), down,
-			"Restore the connection to the datacenter. If it has lost its data, see docs/how-to/disaster-recovery.md. If it was removed for good, remove each of its servers: `ctl force-leave -wan -prune NAME." + to.Name + "`.",
+			warning, "datacenter", to.Name, fmt.Sprintf("No server in %s can be reached from %s.", to.Name, from), down,
+			"Restore connectivity to the datacenter. If it has lost its data, see docs/how-to/disaster-recovery.md. If it was " +
+				"decommissioned, remove each of its servers with `ctl force-leave -wan -prune NAME." + to.Name + "`.",
 		}
 	}
 	return nil
@@ -125,7 +129,7 @@ func (c *clusterState) describeStaleDCReplicas(sourceDC string) (list []string) 
 	for _, d := range c.datacenters.known {
 		for _, replica := range d.Replicas {
 			if replica.From == sourceDC && replica.Error != "" {
-				list = append(list, fmt.Sprintf("the copy of %s in %s is %v old", replica.What, d.Name, secondsToDuration(replica.Lag)))
+				list = append(list, fmt.Sprintf("replication of %s to %s is %v behind", replica.What, d.Name, secondsToDuration(replica.Lag)))
 			}
 		}
 	}
@@ -151,9 +155,10 @@ func checkDatacenterReplication(c *clusterState) []finding {
 			}
 			f := finding{
 				Severity: warning, Check: "copy", Subject: d.Name + "/" + replica.What,
-				Summary:  fmt.Sprintf("The copy of %s in %s may differ from %s.", replica.What, d.Name, replica.From),
-				Evidence: []string{fmt.Sprintf("the leader of %s reports a lag of %v", d.Name, lag)},
-				Fix:      "The log of that leader shows the reason (`ctl monitor`). It retries by itself; if ACLs deny it, set a valid acl.tokens.replication, or the mirror's token.",
+				Summary:  fmt.Sprintf("Replication of %s to %s may be out of sync with %s.", replica.What, d.Name, replica.From),
+				Evidence: []string{fmt.Sprintf("the leader in %s reports a replication lag of %v", d.Name, lag)},
+				Fix: "Run `ctl monitor` on that leader to see the error. Replication is retried automatically. If ACLs " +
+					"are denying it, set a valid token in acl.tokens.replication or in the mirror's configuration.",
 			}
 			if replica.Error != "" {
 				f.Evidence = append(f.Evidence, replica.Error)
@@ -179,7 +184,7 @@ func (c *clusterState) summarizeDatacenters() string {
 // describeDatacenter formats a datacenter's round-trip time and how many of its servers respond.
 func describeDatacenter(d *health.Datacenter) string {
 	if d.RoundTrip == nil {
-		return d.Name + " (does not answer)"
+		return d.Name + " (not responding)"
 	}
 	responding := 0
 	for _, s := range d.Servers {

@@ -40,39 +40,52 @@ func NewCommand(f *cli.Factory) *cobra.Command {
 	o := &options{}
 	cmd := &cobra.Command{
 		Use:   "doctor [options]",
-		Short: "Diagnose the cluster and suggest fixes",
-		Long: `Check the cluster and its agents, and report each problem with its evidence and a
-fix. The command queries the configured agent, or all addresses of the context;
-those of -addr; and with -all every member, at its address and the HTTP port of the
-first agent: servers first, 256 at most. One agent is enough for most checks. Disks,
-clocks and open ports are checked only on the agents that are queried, and finding
-the direction in which gossip is blocked takes the agents at both ends. Nothing is
-changed: each agent pings members, and writes and deletes one small file to measure
-its disk.
+		Short: "Diagnose configuration and state, and suggest fixes",
+		Long: `Diagnose the configuration and state of the cluster and its agents. Each problem
+is reported with the evidence for it and a suggested fix. The command is safe to
+run: each agent only pings other members and writes one small temporary file to
+measure its disk.
 
-The token is sent only to the addresses that you give. The members that -all finds
-get a credential for each request, which is valid only for that request and node.
+By default, doctor queries the configured agent, or every address in the current
+context. Use -addr to add agents, or -all to query every member (up to 256,
+servers first) on the same HTTP port as the first agent. One agent is enough for
+most checks. However, disks, clocks and open ports are checked only on the
+queried agents, and doctor must query both ends of a blocked gossip connection
+to tell which direction is blocked.
 
-Checks: leader, quorum, missing servers, stale Raft peers, health of servers, failed
-members, services without a healthy instance, failing checks, maintenance, subsets
-that select no instance, gossip in both directions between agents, gossip keys,
-duplicate node names, retry_join, versions, clocks, gossip encryption, script checks
-and HTTP API open to the network, TLS, certificates, disk, scheduled snapshots, and
-joined datacenters: whether requests reach their servers in both directions, and
-whether copies of other datacenters' data are up to date; and connections to other
-clusters. Servers and services are judged as by "ctl check".
+Your token is sent only to addresses that you specify. Members discovered by
+-all instead receive a credential that is valid for one request to one node.
 
-With -config-dir, this machine is checked, too, against the configuration of its
-agent: whether the configuration is valid, whether its ports are free or in use by
-the agent itself, and whether the data directory is writable and has free space.
-Unless an agent is given otherwise, the command queries the one at the HTTP address
-of that configuration; it is no problem if that agent does not run yet.
+The checks cover:
+  servers      leader, quorum, missing or unhealthy servers, stale Raft peers,
+               scheduled snapshots
+  members      failed members, gossip connectivity and encryption keys,
+               duplicate node names, retry_join, mixed versions
+  services     services without a healthy instance, failing health checks,
+               maintenance mode, empty service subsets
+  security     gossip encryption, script checks or HTTP API exposed to the
+               network, TLS, certificate expiry
+  hosts        clock skew, disk space and latency
+  federation   connectivity between datacenters, replication, cluster peering
 
-Exit codes: 0 no critical finding and no warning, 16 at least one, 10 no agent can
-be reached, 12 the token lacks agent:read, 3 unknown: there is no finding, but servers
-or services cannot be read, or their data is filtered by ACLs, stale or out of sync. A
-full verdict also needs operator:read, node:read and service:read for all names, and with
--all agent:read for every member. Notes exit 0.`,
+Servers and services are evaluated the same way as in "ctl check".
+
+With -config-dir, doctor also checks the local host against its agent
+configuration: the configuration must be valid, its ports must be free or in use
+by the agent itself, and the data directory must be writable and have free
+space. Unless you specify an agent, doctor queries the HTTP address in that
+configuration. The agent does not have to be running yet.
+
+Exit codes:
+   0  no warnings or critical findings (notes do not count)
+   3  unknown: no findings, but server or service data could not be read, or is
+      filtered by ACLs, stale or out of sync
+  10  no agent could be reached
+  12  the token lacks agent:read
+  16  at least one warning or critical finding
+
+A complete result also requires operator:read, plus node:read and service:read
+on all nodes and services. With -all, it requires agent:read on every member.`,
 		Example: `ctl doctor
 ctl doctor -all
 ctl doctor -addr 10.0.0.1:8500,10.0.0.2:8500
@@ -86,10 +99,11 @@ ctl doctor -o json`,
 			return o.run(cmd.Context())
 		},
 	}
-	cmd.Flags().BoolVar(&o.all, "all", false, "also query every member, at the HTTP port of the first agent")
-	cmd.Flags().StringSliceVar(&o.addrs, "addr", nil, "also query the agents at these `ADDRESSES`; may be repeated")
-	cmd.Flags().StringArrayVar(&o.configs, "config-dir", nil, "also check this machine against the configuration in `DIR`, or in a file; may be repeated")
-	cmd.Flags().DurationVar(&o.timeout, "timeout", defaultTimeout, "wait no longer than this `TIME` for each answer of an agent")
+	cmd.Flags().BoolVar(&o.all, "all", false, "query every member, on the same HTTP port as the first agent")
+	cmd.Flags().StringSliceVar(&o.addrs, "addr", nil, "`ADDRESSES` of additional agents to query (repeatable)")
+	cmd.Flags().StringArrayVar(&o.configs, "config-dir", nil, "also check the local host against the configuration file or "+
+		"directory at `PATH` (repeatable)")
+	cmd.Flags().DurationVar(&o.timeout, "timeout", defaultTimeout, "maximum `DURATION` to wait for each response from an agent")
 	o.out = f.Output(cmd)
 	o.conn = f.Connect(cmd)
 	cli.UseDetailedExitCodes(cmd)
@@ -154,9 +168,9 @@ func (o *options) run(ctx context.Context) error {
 	} else {
 		r.addQueriedAgents(c)
 		if agentconn.IsStatusError(err) { // the agent is running
-			r.Unknown = append(r.Unknown, "the cluster: "+clusterhealth.DescribeError(err))
+			r.Unknown = append(r.Unknown, "cluster state: "+clusterhealth.DescribeError(err))
 		} else {
-			r.Unchecked = append(r.Unchecked, "the cluster: "+err.Error())
+			r.Unchecked = append(r.Unchecked, "cluster state: "+err.Error())
 		}
 	}
 	if l != nil {
@@ -167,7 +181,7 @@ func (o *options) run(ctx context.Context) error {
 	r.sortAndSetStatus()
 	view := findingView
 	if len(r.Unknown) > 0 {
-		view.Empty = "No findings, but the state is unknown."
+		view.Empty = "No problems found, but the cluster state is unknown."
 	}
 	err = cli.ShowDocument(o.out, view, r, r.Findings, func(w io.Writer) error { return r.writeText(w) })
 	switch {

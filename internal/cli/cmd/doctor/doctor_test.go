@@ -156,7 +156,7 @@ func TestEveryFinding(t *testing.T) {
 			responses: responses{"GET /v1/ctl/blocked": jsonArrayResponse(
 				`{"ServiceID":"billing","Reason":"ACL not found"}`,
 				`{"ServiceID":"billing","CheckID":"c","Reason":"403: ACL not found","OutOfSync":true}`)},
-			found: "warning sync/s1/billing", evidence: "rejected the last change of c: 403: ACL not found", fix: "valid token",
+			found: "warning sync/s1/billing", evidence: "rejected the last change to c: 403: ACL not found", fix: "valid token",
 		},
 		{
 			name: "an agent whose token is gone", responses: responses{"GET /v1/ctl/blocked": jsonArrayResponse(`{"Node":"s1","Reason":"ACL not found"}`)},
@@ -172,12 +172,12 @@ func TestEveryFinding(t *testing.T) {
 				selfURL:   {Body: strings.Replace(selfResponse("s1", "", "true").Body, `"Server":true`, `"Server":false`, 1)},
 				leaderURL: {Status: http.StatusInternalServerError, Body: "i/o timeout"},
 			},
-			"critical leader", "the state of the cluster is unknown", "Restore their connections to the servers",
+			"critical leader", "the cluster state is unknown", "Restore their connectivity to the servers",
 		},
 		{
 			"a datacenter whose servers are only reached by gossip",
 			responses{"GET /v1/ctl/datacenters": datacentersResponse(`"RoundTrip":0.04,"Leader":"t1"`, `{"Name":"t1","Address":"10.1.0.1:8300","Status":"alive"},{"Name":"t2","Address":"192.168.0.2:8300","Status":"alive","Error":"no answer in 2s"}`, "")},
-			"warning datacenter/dc2", "t2 (192.168.0.2:8300) is alive according to gossip; a request from dc1 fails: no answer in 2s", "set advertise_addr_wan",
+			"warning datacenter/dc2", "t2 (192.168.0.2:8300) is alive according to gossip, but a request from dc1 failed: no answer in 2s", "set advertise_addr_wan",
 		},
 		{
 			"a datacenter that does not reach this one",
@@ -185,55 +185,55 @@ func TestEveryFinding(t *testing.T) {
 				"GET /v1/ctl/datacenters":        datacentersResponse(`"RoundTrip":0.04,"Leader":"t1"`, `{"Name":"t1","Address":"10.1.0.1:8300","Status":"alive"}`, ""),
 				"GET /v1/ctl/datacenters?dc=dc2": {Body: `[{"Name":"dc2"},{"Name":"dc1","Servers":[{"Name":"s1","Address":"10.0.0.1:8300","Status":"alive","Error":"connection refused"}]}]`},
 			},
-			"warning datacenter/dc1", "a request from dc2 fails: connection refused", "open the server port",
+			"warning datacenter/dc1", "a request from dc2 failed: connection refused", "open the server RPC port",
 		},
 		{
 			"a datacenter that is away",
 			responses{"GET /v1/ctl/datacenters": datacentersResponse(`"Leader":""`, `{"Name":"t1","Address":"10.1.0.1:8300","Status":"failed","Error":"no answer in 2s"}`, "")},
-			"warning datacenter/dc2", "No server of dc2 can be reached from dc1", "ctl force-leave -wan -prune NAME.dc2",
+			"warning datacenter/dc2", "No server in dc2 can be reached from dc1", "ctl force-leave -wan -prune NAME.dc2",
 		},
 		{
 			"a datacenter that is away, with a copy of its keys here",
 			responses{"GET /v1/ctl/datacenters": {Body: `[{"Name":"dc1","RoundTrip":0.001,"Copies":[{"What":"keys a/","From":"dc2","Lag":65.4,"Error":"no server"}]},
 				{"Name":"dc2","Servers":[{"Name":"t1","Status":"failed","Error":"no answer"}]}]`}},
-			"warning datacenter/dc2", "the copy of keys a/ in dc1 is 1m5s old", "Restore the connection",
+			"warning datacenter/dc2", "replication of keys a/ to dc1 is 1m5s behind", "Restore connectivity",
 		},
 		{
 			"a copy that lags behind",
 			responses{"GET /v1/ctl/datacenters": datacentersResponse(`"RoundTrip":0.04,"Leader":"t1"`, `{"Name":"t1","Address":"10.1.0.1:8300","Status":"alive"}`, `{"What":"keys config/","From":"dc1","Lag":90,"Error":"Permission denied"}`)},
-			"warning copy/dc2/keys config", "Permission denied", "The log of that leader",
+			"warning copy/dc2/keys config", "Permission denied", "Run `ctl monitor` on that leader",
 		},
 		{
 			"another cluster that is not connected, to which this one connects",
 			responses{"GET /v1/peerings": {Body: `[{"Name":"up","State":"ACTIVE"},{"Name":"west","State":"FAILING","PeerServerAddresses":["10.2.0.1:8503"],"StreamStatus":{"ImportedServices":["web"]}}]`}},
-			"warning peering/west", "the last known state of its services (1) stays in use", "The servers here connect to 10.2.0.1:8503",
+			"warning peering/west", "the last known state of its imported services (1) is still being used", "This cluster's servers connect to 10.2.0.1:8503",
 		},
 		{
 			"another cluster that is not connected, and connects to this one",
 			responses{"GET /v1/peerings": {Body: `[{"Name":"east","State":"FAILING","StreamStatus":{}}]`}},
-			"warning peering/east", "There is no connection to the cluster east", "connect to ports.grpc_tls of the servers here",
+			"warning peering/east", "The connection to peer cluster east is down", "connect to ports.grpc_tls on this cluster's servers",
 		},
 		{
 			"another cluster that has ended the connection",
 			responses{"GET /v1/peerings": {Body: `[{"Name":"east","State":"TERMINATED","StreamStatus":{}}]`}},
-			"note peering/east", "The cluster east has ended the connection", "ctl peering delete -name east",
+			"note peering/east", "Peer cluster east has terminated the peering", "ctl peering delete -name east",
 		},
 		{
 			"two of three servers gone: no quorum",
 			responses{
 				leaderURL: {Body: `""`}, raftURL + "?stale=": raftResponse(""), membersURL: jsonArrayResponse(serverMemberJSON(1, 1), serverMemberJSON(2, 4), serverMemberJSON(3, 4)),
 			},
-			"critical quorum, critical member/s2, critical member/s3", "s2 (10.0.0.2:8300) is failed according to s1", "Start 1 or more of the missing servers",
+			"critical quorum, critical member/s2, critical member/s3", "gossip status of s2 (10.0.0.2:8300): failed, according to s1", "Start at least 1 of the missing servers",
 		},
 		{
 			"two of three servers ended a moment ago: gossip and the agent do not know yet",
 			responses{raftURL: raftResponseWithIndexes(900, 0, 0), raftURL + "?stale=": raftResponseWithIndexes(900, 0, 0)},
-			"critical quorum", "s2 (10.0.0.2:8300) does not answer the other servers", "Start 1 or more of the missing servers",
+			"critical quorum", "s2 (10.0.0.2:8300) is not responding to the other servers", "Start at least 1 of the missing servers",
 		},
 		{
 			"it is back, but has no vote yet",
 			responses{raftURL: {Body: `{"Servers":[{"ID":"id1","Node":"s1","Leader":true,"Voter":true},{"ID":"id2","Node":"s2","Voter":true},{"ID":"id3","Node":"s3"}]}`}},
-			"warning servers", "bootstrap_expect is 3, and 2 servers have a vote\nwithout a vote yet: s3", "Wait: ",
+			"warning servers", "bootstrap_expect is 3, but the current voter count is 2\nnot yet voting: s3", "Wait for the server to be promoted",
 		},
 		{
 			"a failed server was removed from Raft",
@@ -241,7 +241,7 @@ func TestEveryFinding(t *testing.T) {
 				membersURL: jsonArrayResponse(serverMemberJSON(1, 1), serverMemberJSON(2, 1), serverMemberJSON(3, 3)),
 				raftURL:    {Body: `{"Servers":[{"ID":"id1","Node":"s1","Leader":true,"Voter":true},{"ID":"id2","Node":"s2","Voter":true}]}`},
 			},
-			"warning servers", "bootstrap_expect is 3, and 2 servers have a vote\nmissing, because they failed or left: s3", "set-config -min-quorum 2",
+			"warning servers", "bootstrap_expect is 3, but the current voter count is 2\nfailed or left: s3", "set-config -min-quorum 2",
 		},
 		{
 			"a service without a healthy instance, and a node in maintenance",
@@ -249,7 +249,7 @@ func TestEveryFinding(t *testing.T) {
 				criticalURL: {Body: `[{"Node":"c1","CheckID":"_node_maintenance"},{"Node":"c1","CheckID":"web","ServiceID":"web"},{"Node":"c2","CheckID":"db","ServiceID":"db"}]`},
 				servicesURL: {Body: `[{"Name":"db","Critical":1},{"Name":"web","Critical":1,"Maintenance":1}]`},
 			},
-			"critical services, note maintenance", "The service db has no healthy instance, 1 check fails.\ndb on c2: critical\naccording to the catalog, read from s1", "`ctl health`",
+			"critical services, note maintenance", "Service db has no healthy instance, 1 failing check.\ndb on c2: critical\ncatalog data read from s1", "`ctl health`",
 		},
 		{
 			"a failing check of a service with other instances",
@@ -257,7 +257,7 @@ func TestEveryFinding(t *testing.T) {
 				criticalURL: {Body: `[{"Node":"c2","CheckID":"db","ServiceID":"db"}]`},
 				servicesURL: {Body: `[{"Name":"db","Critical":1,"Passing":1}]`},
 			},
-			"warning services", "according to the catalog, read from s1", "`ctl health`",
+			"warning services", "catalog data read from s1", "`ctl health`",
 		},
 		{
 			"subsets without instances, of which one receives calls",
@@ -271,7 +271,7 @@ func TestEveryFinding(t *testing.T) {
 				"GET /v1/health/service/new?filter=a%3D%3D1&stale=": {Body: "[]"},
 				"GET /v1/health/service/new?stale=":                 {Body: "[]"},
 			},
-			"warning subset/web/v3, note subset/web/v2", "service-resolver/web has the filter a==3, read from s1", "`ctl config write`",
+			"warning subset/web/v3, note subset/web/v2", "service-resolver/web has the filter a==3 (read from s1", "`ctl config write`",
 		},
 		{
 			"a subset with a filter that servers refuse",
@@ -286,7 +286,7 @@ func TestEveryFinding(t *testing.T) {
 		{
 			"maintenance is intended",
 			responses{criticalURL: {Body: `[{"Node":"c1","CheckID":"_node_maintenance"}]`}, servicesURL: {Body: `[{"Name":"web","Critical":1,"Maintenance":1}]`}},
-			"note maintenance", "according to the catalog, read from s1", "ctl drain -undo ",
+			"note maintenance", "catalog data read from s1", "ctl drain -undo ",
 		},
 		{
 			"a node that is off for its maintenance",
@@ -294,7 +294,7 @@ func TestEveryFinding(t *testing.T) {
 				membersURL:  jsonArrayResponse(serverMemberJSON(1, 1), serverMemberJSON(2, 1), serverMemberJSON(3, 1), `{"Name":"c1","Addr":"10.0.0.4","Status":4,"Tags":{"role":"node","build":"1.21.4:a"}}`),
 				criticalURL: {Body: `[{"Node":"c1","CheckID":"_node_maintenance"}]`}, servicesURL: {Body: "[]"},
 			},
-			"note member/c1, note maintenance", "The client c1 is off, in maintenance mode.", "None, if it was stopped for the maintenance.",
+			"note member/c1, note maintenance", "Client agent c1 is down and in maintenance mode.", "No action is needed if it was stopped for maintenance.",
 		},
 		{
 			"no leader though enough servers are alive",
@@ -304,7 +304,7 @@ func TestEveryFinding(t *testing.T) {
 		{
 			"never bootstrapped",
 			responses{leaderURL: {Body: `""`}, raftURL + "?stale=": {Body: `{"Servers":[]}`}, membersURL: jsonArrayResponse(serverMemberJSON(1, 1), serverMemberJSON(2, 1))},
-			"critical leader", "bootstrap_expect is 3", "If these servers are to join an existing cluster, correct their retry_join",
+			"critical leader", "bootstrap_expect is 3", "To join an existing cluster, make sure retry_join on these servers",
 		},
 		{
 			"an agent that cannot ask for the leader",
@@ -314,17 +314,17 @@ func TestEveryFinding(t *testing.T) {
 		{
 			"a raft peer that is no member",
 			responses{raftURL: raftResponse(`,{"ID":"id9","Node":"(unknown)","Address":"10.0.0.9:8300","Voter":true}`)},
-			"warning stale-peer/id9", "raft has id9 at 10.0.0.9:8300", "ctl operator raft remove-peer -id id9`. Its data_dir may contain the only copy",
+			"warning stale-peer/id9", "the Raft configuration lists id9 at 10.0.0.9:8300", "ctl operator raft remove-peer -id id9`. The server's data_dir may contain the only copy",
 		},
 		{
 			"a server that was replaced a moment ago",
 			responses{raftURL: clitest.Response{Body: strings.Replace(fmt.Sprintf(raftBody, ""), `"id3"`, `"old3"`, 1)}},
-			"warning stale-peer/s3", "the server there now has id id3", "The leader removes the old peer",
+			"warning stale-peer/s3", "the server at that address now has ID id3", "The leader normally removes the old peer",
 		},
 		{
 			"a raft peer that left",
 			responses{membersURL: jsonArrayResponse(serverMemberJSON(1, 1), serverMemberJSON(2, 1), serverMemberJSON(3, 3))},
-			"warning stale-peer/s3", "raft has id3", "If it is running, it cannot join",
+			"warning stale-peer/s3", "the Raft configuration lists id3", "If the server is running, it is unable to join",
 		},
 		{
 			"a raft peer without a leader is removed later",
@@ -336,7 +336,7 @@ func TestEveryFinding(t *testing.T) {
 		{
 			"a failed server",
 			responses{membersURL: jsonArrayResponse(serverMemberJSON(1, 1), serverMemberJSON(2, 1), serverMemberJSON(3, 4))},
-			"warning member/s3", "reports s3 (10.0.0.3) as failed", "remove-peer -id id3`. Its data_dir may contain the only copy",
+			"warning member/s3", "reports s3 (10.0.0.3) as failed", "remove-peer -id id3`. The server's data_dir may contain the only copy",
 		},
 		{
 			"a failed client",
@@ -346,17 +346,17 @@ func TestEveryFinding(t *testing.T) {
 		{
 			"a server that does not keep up",
 			responses{stateURL: autopilotStateResponse(`"Healthy":false`)},
-			"warning server/s3", "last contact with the leader 3s ago", "check the server's disk",
+			"warning server/s3", "last contact with the leader was 3s ago", "check the server's disk",
 		},
 		{
 			"a server that heard from the leader late",
 			responses{stateURL: autopilotStateResponse(`"Healthy":false,"LastContact":"233ms","LastIndex":900`)},
-			"note server/s3", "last contact with the leader 233ms ago", "None, if it happens now and then",
+			"note server/s3", "last contact with the leader was 233ms ago", "No action is needed if this happens only occasionally",
 		},
 		{
 			"an address to join that never became a member",
 			responses{selfURL: selfResponse("s1", `"RetryJoinLAN":["10.0.0.66","provider=aws x=y","s9.example.com"]`, "true")},
-			"warning join/s1", "has 10.0.0.66", "gossip key",
+			"warning join/s1", "includes 10.0.0.66", "gossip encryption key",
 		},
 		{
 			"several versions",
@@ -366,12 +366,12 @@ func TestEveryFinding(t *testing.T) {
 		{
 			"a clock that is ahead",
 			responses{membersURL: withSkewedDate(jsonArrayResponse(serverMemberJSON(1, 1), serverMemberJSON(2, 1), serverMemberJSON(3, 1)), time.Minute)},
-			"warning clock/s1", "ahead of this machine's", "time service",
+			"warning clock/s1", "ahead of the local clock", "NTP service",
 		},
 		{
 			"a clock that is behind",
 			responses{membersURL: withSkewedDate(jsonArrayResponse(serverMemberJSON(1, 1), serverMemberJSON(2, 1), serverMemberJSON(3, 1)), -time.Minute)},
-			"warning clock/s1", "behind this machine's", "time service",
+			"warning clock/s1", "behind the local clock", "NTP service",
 		},
 		{
 			"gossip without a key on the network",
@@ -396,12 +396,12 @@ func TestEveryFinding(t *testing.T) {
 		{
 			"certificates that nobody else needs",
 			responses{selfURL: selfResponse("s1", `"TLS":{"InternalRPC":{"CertFile":"a.pem","VerifyIncoming":false},"HTTPS":{}}`, "true"), metricsURL: {Body: `{"Gauges":[]}`}},
-			"warning tls/s1", "verify_incoming off for internal_rpc", "verify_incoming",
+			"warning tls/s1", "verify_incoming disabled for internal_rpc", "verify_incoming",
 		},
 		{
 			"HTTPS without client certificates is a note",
 			responses{selfURL: selfResponse("s1", `"HTTPSAddrs":["tcp://0.0.0.0:8501"],"TLS":{"InternalRPC":{},"HTTPS":{"CertFile":"a.pem"}}`, "true")},
-			"note tls/s1", "verify_incoming off for https", "tls.https.verify_incoming",
+			"note tls/s1", "verify_incoming disabled for https", "tls.https.verify_incoming",
 		},
 		{
 			"a certificate near its end",
@@ -414,7 +414,7 @@ func TestEveryFinding(t *testing.T) {
 		{
 			"a renewed certificate that was not renewed",
 			responses{selfURL: selfResponse("s1", `"AutoEncryptTLS":true`, "true"), metricsURL: {Body: `{"Gauges":[{"Name":"consul.agent.tls.cert.expiry","Value":-7200}]}`}},
-			"critical certificate/s1", "agent.tls.cert.expiry", "renews it automatically",
+			"critical certificate/s1", "agent.tls.cert.expiry", "Automatic renewal has failed",
 		},
 		{
 			"a root near its end", responses{rootsURL: caRootsResponse(day)},
@@ -422,15 +422,15 @@ func TestEveryFinding(t *testing.T) {
 		},
 		{
 			"a disk nearly full", responses{diagnoseURL: diskDiagnosisResponse("4000000000", "100000000000", "0.002", "")},
-			"critical disk/s1", "3.7 GiB of 93.1 GiB free at /data", "Free space",
+			"critical disk/s1", "3.7 GiB of 93.1 GiB free at /data", "Free up disk space",
 		},
 		{
 			"less than 1 GiB", responses{diagnoseURL: diskDiagnosisResponse("1000000000", "2000000000", "0.002", "")},
-			"critical disk/s1", "0.9 GiB of 1.9 GiB free", "Free space",
+			"critical disk/s1", "0.9 GiB of 1.9 GiB free", "Free up disk space",
 		},
 		{
 			"a full disk", responses{diagnoseURL: diskDiagnosisResponse("0", "100000000000", "null", "no space left on device")},
-			"critical disk/s1", "no space left on device", "Free space",
+			"critical disk/s1", "no space left on device", "Free up disk space",
 		},
 		{
 			"a disk that is not writable", responses{diagnoseURL: diskDiagnosisResponse("50000000000", "100000000000", "null", "read-only file system")},
@@ -442,7 +442,7 @@ func TestEveryFinding(t *testing.T) {
 		},
 		{
 			"an old snapshot", responses{snapshotsURL: {Body: `{"Enabled":true,"Place":"/backup","Node":"s1","Interval":3600,"Running":90000,"Age":10800}`}},
-			"warning snapshots", "the last one was saved 3h0m0s ago, although one is due every 1h0m0s.\ns1, the leader, stores them in /backup", "ctl monitor",
+			"warning snapshots", "the last snapshot was saved 3h0m0s ago (expected every 1h0m0s).\nthe leader, s1, stores snapshots in /backup", "ctl monitor",
 		},
 		{
 			"a snapshot that failed", responses{snapshotsURL: {Body: `{"Enabled":true,"Place":"s3://b/p","Node":"s1","Interval":3600,"Running":90,"Age":300,"Error":"s3://b/p: AccessDenied: no"}`}},
@@ -507,43 +507,43 @@ func TestViewsOfSeveralAgents(t *testing.T) {
 		},
 		{
 			name: "a failed member that answers", first: responses{membersURL: jsonArrayResponse(serverMemberJSON(1, 1), serverMemberJSON(2, 4), serverMemberJSON(3, 1))}, second: responses{},
-			found: "critical gossip/s2", evidence: []string{"s1 reports it as failed", "it answers HTTP requests at"},
+			found: "critical gossip/s2", evidence: []string{"s1 reports it as failed", "it responds to HTTP requests at"},
 		},
 		{
 			name: "both see it failed", first: responses{membersURL: jsonArrayResponse(serverMemberJSON(1, 1), serverMemberJSON(2, 1), serverMemberJSON(3, 4))}, second: responses{membersURL: jsonArrayResponse(serverMemberJSON(1, 1), serverMemberJSON(2, 1), serverMemberJSON(3, 4))},
-			found: "warning member/s3", evidence: []string{"s1 reports s3 (10.0.0.3) as failed", "s2 reports s3 (10.0.0.3) as failed", "2 of 3 servers, none may fail", "it is still a Raft peer and counts towards the quorum"},
+			found: "warning member/s3", evidence: []string{"s1 reports s3 (10.0.0.3) as failed", "s2 reports s3 (10.0.0.3) as failed", "2 of 3 servers, failure tolerance 0", "the server is still a Raft peer and counts toward quorum"},
 		},
 		{
 			name: "one has a member the other has not", first: responses{membersURL: jsonArrayResponse(all...)}, second: responses{membersURL: jsonArrayResponse(all[0], all[1])},
-			found: "critical gossip/s3", evidence: []string{"s2 does not have it as a member", "s1 reports it as alive"},
+			found: "critical gossip/s3", evidence: []string{"s2 does not list it as a member", "s1 reports it as alive"},
 		},
 		{
 			name: "a leader that lost its disk", second: responses{leaderURL: {Body: `""`}, diagnoseURL: diskDiagnosisResponse("0", "100000000000", "null", "no space left on device")},
 			first: responses{stateURL: {Body: strings.NewReplacer(`"id3"`, `"id2"`, `"s3"`, `"s2"`).Replace(autopilotStateResponse(`"Healthy":false`).Body)}},
-			found: "critical disk/s2", evidence: []string{"s2: no space left on device", "s2 has 0.0 MiB of 93.1 GiB free", "s2 knows no leader", "autopilot calls it unhealthy"},
+			found: "critical disk/s2", evidence: []string{"s2: no space left on device", "s2 has 0.0 MiB of 93.1 GiB free", "s2 has no known leader", "autopilot reports the server as unhealthy"},
 		},
 		{
 			name: "one is refused, the others need nothing", second: responses{
 				selfURL: selfResponse("s4", "", "true"), membersURL: jsonArrayResponse(serverMemberJSON(4, 1)), leaderURL: {Body: `""`},
 				diagnoseURL: gossipDiagnosisResponse(nil, `"Joins":[{"Pool":"lan","State":"trying","Attempts":4,"Failures":[{"Address":"10.0.0.2:8301","Error":"refused","Reason":"copied-data-dir"}]}]`),
 			},
-			found: "critical join/s4", evidence: []string{"s4 tried 4 times; 10.0.0.2:8301: refused"}, fix: "Stop s4, empty its whole data_dir",
+			found: "critical join/s4", evidence: []string{"s4 failed to join after 4 attempts: 10.0.0.2:8301: refused"}, fix: "Stop s4, delete everything in its data_dir",
 		},
 		{
 			name: "different leaders", second: responses{leaderURL: {Body: `"10.0.0.2:8300"`}},
-			found: "critical leader", evidence: []string{"10.0.0.1:8300 for s1", "10.0.0.2:8300 for s2"},
+			found: "critical leader", evidence: []string{"10.0.0.1:8300 is the leader according to s1", "10.0.0.2:8300 is the leader according to s2"},
 		},
 		{
 			name: "only one knows the leader", second: responses{leaderURL: {Body: `""`}},
-			found: "critical leader", evidence: []string{"s2 knows no leader"},
+			found: "critical leader", evidence: []string{"s2 has no known leader"},
 		},
 		{
 			name: "all clocks differ alike: it is this one", first: responses{membersURL: withSkewedDate(jsonArrayResponse(all...), time.Hour)}, second: responses{membersURL: withSkewedDate(jsonArrayResponse(all...), time.Hour)},
-			found: "warning clock/this machine", evidence: []string{"the clock of s1", "the clock of s2"},
+			found: "warning clock/this host", evidence: []string{"the clock on s1", "the clock on s2"},
 		},
 		{
 			name: "one clock differs", second: responses{membersURL: withSkewedDate(jsonArrayResponse(all...), time.Hour)},
-			found: "warning clock/s2", evidence: []string{"the clock of s2"},
+			found: "warning clock/s2", evidence: []string{"the clock on s2"},
 		},
 	} {
 		t.Run(c.name, func(t *testing.T) {
@@ -592,7 +592,7 @@ func TestUnresponsiveAgents(t *testing.T) {
 		`{"Name":"s3","Addr":"127.9.9.8","Status":1,"Tags":{"role":"consul","id":"id3"}}`), selfURL: selfResponse("s1", `"RetryJoinLAN":[]`, "true")}))
 	got := clitest.Do(t, NewCommand, clitest.Run{Args: []string{"doctor", "-all", "-addr", strings.Replace(agent.URL, "127.0.0.1", "localhost", 1)}, Agent: agent})
 	port := agent.URL[strings.LastIndex(agent.URL, ":"):]
-	if got.Code != 0 || !strings.Contains(got.Out, "Queried s1 ("+agent.URL+").\nLeader s1; 3 of 3 servers, 1 may fail.\nNo problems found.\n\nNot checked\n  http://127.9.9.9"+port+" does not answer") {
+	if got.Code != 0 || !strings.Contains(got.Out, "Queried s1 ("+agent.URL+").\nLeader s1; 3 of 3 servers, failure tolerance 1.\nNo problems found.\n\nNot checked\n  http://127.9.9.9"+port+" is not responding") {
 		t.Errorf("exit code %d, output\n%s%s", got.Code, got.Out, got.Err)
 	}
 }
@@ -613,15 +613,15 @@ func TestOutputFormats(t *testing.T) {
 	for args, want := range map[string]string{
 		"-o name": "certificate/root\nstale-peer/id9\n",
 		"-o table": "Severity  Check        Subject  Finding\n" +
-			"critical  certificate  root     The active root certificate of Connect ended 24 hours ago.\n" +
-			"warning   stale-peer   id9      id9 is a Raft peer, but no running server: it counts towards the quorum and never votes.\n",
-		"": "Queried s1 (" + agent.URL + ").\nLeader s1; 3 of 3 servers, 1 may fail.\n\nCRITICAL\n  certificate: The active root certificate of Connect ended 24 hours ago.\n    seen: \"the root\" ends at ",
+			"critical  certificate  root     The active service mesh root certificate expired 24 hours ago.\n" +
+			"warning   stale-peer   id9      id9 is a stale Raft peer: it counts toward quorum but never votes.\n",
+		"": "Queried s1 (" + agent.URL + ").\nLeader s1; 3 of 3 servers, failure tolerance 1.\n\nCRITICAL\n  certificate: The active service mesh root certificate expired 24 hours ago.\n    seen: \"the root\" is valid until ",
 	} {
 		got := clitest.Do(t, NewCommand, clitest.Run{Args: append([]string{"doctor"}, strings.Fields(args)...), Agent: agent})
 		if got.Code != 16 || got.Err != "" || !strings.HasPrefix(got.Out, want) || (args != "" && got.Out != want) {
 			t.Errorf("%s: exit code %d, output\n%s%s\nwant\n%s", args, got.Code, got.Out, got.Err, want)
 		}
-		if tail := "\n\nNot checked\n  disk and gossip probes of s1 (" + agent.URL + "): Unexpected response code: 404 (Invalid URL path)\n"; args == "" && !strings.HasSuffix(got.Out, tail) {
+		if tail := "\n\nNot checked\n  disk and gossip probes on s1 (" + agent.URL + "): Unexpected response code: 404 (Invalid URL path)\n"; args == "" && !strings.HasSuffix(got.Out, tail) {
 			t.Errorf("output\n%s\nwant it to end with\n%s", got.Out, tail)
 		}
 	}

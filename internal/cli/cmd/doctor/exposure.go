@@ -61,16 +61,17 @@ var (
 			}
 			return nonLoopbackAddresses([]string{v.settings.serfAddr})
 		},
-		summary:  "Gossip of %s is not encrypted: anyone who can reach its port can join the cluster and read the traffic.",
-		evidence: "%s has no gossip key and uses gossip address %s",
-		fix:      "Generate a key with `ctl keygen`, and set encrypt on all agents as described in docs/how-to/encrypt-gossip.md.",
+		summary:  "Gossip on %s is not encrypted. Anyone who can reach the gossip port can join the cluster and read the traffic.",
+		evidence: "%s has no gossip encryption key and uses gossip address %s",
+		fix:      "Generate a key with `ctl keygen` and add it to the encrypt setting on all agents. See docs/how-to/encrypt-gossip.md.",
 	}
 	plainHTTP = exposureCheck{
 		severity: warning, check: "http",
 		exposedAt: func(v *agentView) []string { return nonLoopbackAddresses(v.settings.httpAddrs) },
-		summary:   "The HTTP API of %s is open to the network, without TLS.",
+		summary:   "The HTTP API on %s is exposed to the network without TLS.",
 		evidence:  "%s listens for HTTP at %s",
-		fix:       "Let HTTP listen on loopback only (client_addr or addresses.http = \"127.0.0.1\"), and open ports.https with certificates for others: docs/how-to/tls-cluster.md.",
+		fix: "Bind HTTP to loopback only (set client_addr or addresses.http to \"127.0.0.1\"), and serve remote clients " +
+			"over HTTPS (ports.https). See docs/how-to/tls-cluster.md.",
 	}
 	unverifiedRPC = exposureCheck{
 		severity: warning, check: "tls",
@@ -80,9 +81,9 @@ var (
 			}
 			return []string{"internal_rpc"}
 		},
-		summary:  "The server %s has a certificate, but accepts RPC connections without a client certificate.",
-		evidence: "%s has verify_incoming off for %s",
-		fix:      "Set tls.internal_rpc.verify_incoming (or tls.defaults) to true once all agents have certificates.",
+		summary:  "Server %s has a TLS certificate but accepts RPC connections without a client certificate.",
+		evidence: "%s has verify_incoming disabled for %s",
+		fix:      "Once all agents have certificates, set verify_incoming to true in tls.internal_rpc or tls.defaults.",
 	}
 	unverifiedHTTPS = exposureCheck{
 		severity: note, check: "tls",
@@ -92,9 +93,9 @@ var (
 			}
 			return nonLoopbackAddresses(v.settings.httpsAddrs)
 		},
-		summary:  "The HTTPS API of %s does not require client certificates.",
-		evidence: "%s has verify_incoming off for https, at %s",
-		fix:      "To allow only clients with a certificate, set tls.https.verify_incoming to true.",
+		summary:  "The HTTPS API on %s does not require client certificates.",
+		evidence: "%s has verify_incoming disabled for https and listens at %s",
+		fix:      "To require client certificates, set tls.https.verify_incoming to true.",
 	}
 )
 
@@ -111,14 +112,15 @@ func checkRemoteScriptChecks(c *clusterState) []finding {
 			continue
 		}
 		f := finding{
-			critical, "script-checks", v.nodeName(), fmt.Sprintf("Anyone who can reach the HTTP API of %s can run commands on that machine.", v.nodeName()),
-			[]string{fmt.Sprintf("%s has enable_script_checks on, and its API at %s", v.nameAndAddress(), strings.Join(open, ", "))},
-			"Set enable_local_script_checks instead of enable_script_checks, so that only the agent's configuration files can define scripts. Or let the API listen on loopback only (client_addr).",
+			critical, "script-checks", v.nodeName(), fmt.Sprintf("Anyone who can reach the HTTP API on %s can run commands on that host.", v.nodeName()),
+			[]string{fmt.Sprintf("%s has enable_script_checks set and serves its API at %s", v.nameAndAddress(), strings.Join(open, ", "))},
+			"Use enable_local_script_checks instead of enable_script_checks, so that scripts can be defined only in the " +
+				"agent's configuration files. Alternatively, bind the API to loopback only (client_addr).",
 		}
 		if len(s.writeFrom) > 0 {
 			f.Severity = warning
-			f.Summary = fmt.Sprintf("Anyone with write access to the HTTP API of %s can run commands on that machine.", v.nodeName())
-			f.Evidence = append(f.Evidence, "allow_write_http_from has "+strings.Join(s.writeFrom, ", "))
+			f.Summary = fmt.Sprintf("Anyone with write access to the HTTP API on %s can run commands on that host.", v.nodeName())
+			f.Evidence = append(f.Evidence, "allow_write_http_from allows "+strings.Join(s.writeFrom, ", "))
 		}
 		list = append(list, f)
 	}
@@ -133,9 +135,10 @@ func checkBrowserAccess(c *clusterState) []finding {
 			continue
 		}
 		list = append(list, finding{
-			note, "browser", v.nodeName(), fmt.Sprintf("Programs can use the HTTP API of %s at %s, browsers cannot.", v.nodeName(), v.address),
-			[]string{fmt.Sprintf("%s answered a browser: %s", v.nameAndAddress(), v.browserRejection)},
-			"If this address is to be opened in a browser, add its name to http_config.allowed_hosts and run `ctl reload`, or serve it over HTTPS: docs/how-to/tune-http-limits.md.",
+			note, "browser", v.nodeName(), fmt.Sprintf("The HTTP API on %s accepts API clients at %s, but rejects browsers.", v.nodeName(), v.address),
+			[]string{fmt.Sprintf("%s rejected a browser request: %s", v.nameAndAddress(), v.browserRejection)},
+			"To use this address in a browser, add its hostname to http_config.allowed_hosts and run `ctl reload`, or serve " +
+				"it over HTTPS. See docs/how-to/tune-http-limits.md.",
 		})
 	}
 	return list

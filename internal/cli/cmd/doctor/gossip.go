@@ -79,17 +79,21 @@ func checkMembershipAgreement(c *clusterState) []finding {
 		}
 		f := finding{
 			Severity: critical, Check: "gossip", Subject: o.member.Name,
-			Summary: fmt.Sprintf("Agents disagree about %s (%s): gossip is blocked between some agents.", o.member.Name, o.member.Addr),
-			Fix:     "Open the gossip port (8301, TCP and UDP) in both directions between the agents listed. If an agent does not have another as a member, also compare their gossip keys (`ctl keyring list`) and retry_join. Right after a failure this resolves by itself: run the command again.",
+			Summary: fmt.Sprintf("Agents disagree about the status of %s (%s). Gossip is blocked between some agents.", o.member.Name, o.member.Addr),
+			Fix: "Open the gossip port (8301, TCP and UDP) in both directions between the listed agents. If one agent " +
+				"does not list another as a member, also compare their gossip encryption keys (`ctl keyring list`) and " +
+				"retry_join settings. Agents can disagree briefly after a failure, so run doctor again to confirm.",
 		}
 		if o.selfView == nil && len(o.failed) > 0 {
-			f.Summary = fmt.Sprintf("Agents disagree about %s (%s): it has just stopped, or gossip is blocked between some agents.", o.member.Name, o.member.Addr)
-			f.Fix = fmt.Sprintf("Check whether the agent is still running (`systemctl status ctl` on %s), and start it if not. If it is: %s", o.member.Name, lowerFirst(f.Fix))
+			f.Summary = fmt.Sprintf("Agents disagree about the status of %s (%s). Either it has just stopped, or gossip is "+
+				"blocked between some agents.", o.member.Name, o.member.Addr)
+			f.Fix = fmt.Sprintf("Check whether the agent is still running (`systemctl status ctl` on %s), and start it if it "+
+				"is not. If it is running, %s", o.member.Name, lowerFirst(f.Fix))
 		}
 		for _, part := range []struct {
 			views []*agentView
 			text  string
-		}{{o.failed, "reports it as failed"}, {o.absent, "does not have it as a member"}, {o.alive, "reports it as alive"}} {
+		}{{o.failed, "reports it as failed"}, {o.absent, "does not list it as a member"}, {o.alive, "reports it as alive"}} {
 			for _, v := range part.views {
 				if v != o.selfView {
 					f.Evidence = append(f.Evidence, v.nameAndAddress()+" "+part.text)
@@ -97,7 +101,7 @@ func checkMembershipAgreement(c *clusterState) []finding {
 			}
 		}
 		if o.selfView != nil {
-			f.Evidence = append(f.Evidence, "it answers HTTP requests at "+o.selfView.address)
+			f.Evidence = append(f.Evidence, "it responds to HTTP requests at "+o.selfView.address)
 		}
 		list = append(list, f)
 	}

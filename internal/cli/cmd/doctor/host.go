@@ -30,23 +30,24 @@ func checkClockSkew(c *clusterState) []finding {
 		if v.skew.ahead < 0 {
 			word = "behind"
 		}
-		return fmt.Sprintf("the clock of %s is %v %s this machine's (±%v)", v.nameAndAddress(),
+		return fmt.Sprintf("the clock on %s is %v %s the local clock (±%v)", v.nameAndAddress(),
 			v.skew.ahead.Abs().Round(100*time.Millisecond), word, v.skew.margin.Round(100*time.Millisecond))
 	}
-	const fix = "Run a time service (chrony, systemd-timesyncd) there and let it correct the clock; certificates, TTLs and logs depend on it."
+	const fix = "Synchronize the clock with an NTP service such as chrony or systemd-timesyncd. Certificates, TTLs and log " +
+		"timestamps depend on accurate time."
 	agree := known > 1 && len(skewed) == known
 	for _, v := range skewed {
 		agree = agree && (v.skew.ahead-skewed[0].skew.ahead).Abs() < skewWarning
 	}
 	var list []finding
 	for i, v := range skewed {
-		f := finding{warning, "clock", v.nodeName(), fmt.Sprintf("The clock of %s differs from this machine's.", v.nodeName()), []string{evidence(v)}, fix}
+		f := finding{warning, "clock", v.nodeName(), fmt.Sprintf("The clock on %s differs from the local clock.", v.nodeName()), []string{evidence(v)}, fix}
 		if agree {
 			if i > 0 {
 				list[0].Evidence = append(list[0].Evidence, evidence(v))
 				continue
 			}
-			f.Subject, f.Summary = "this machine", "The clock of this machine differs from those of all agents queried, which agree."
+			f.Subject, f.Summary = "this host", "The local clock appears to be wrong: all queried agents agree on a different time."
 		}
 		list = append(list, f)
 	}
@@ -71,25 +72,26 @@ func checkCertificateExpiry(c *clusterState) []finding {
 			continue
 		}
 		left, soon, urgent := *v.expiry, expirySoon, expiryUrgent
-		fix := "Replace the file before it expires, and reload: docs/how-to/rotate-certificates.md."
+		fix := "Replace the certificate file before it expires, then reload the agent. See docs/how-to/rotate-certificates.md."
 		if v.settings.autoEncrypt {
 			soon, urgent = expiryRenewing, 0
-			fix = "The agent renews it automatically, but has failed: check that it can reach the servers and that they have a leader; `ctl monitor` shows the errors."
+			fix = "Automatic renewal has failed. Check that the agent can reach the servers and that the cluster has a " +
+				"leader. Run `ctl monitor` to see the errors."
 		}
 		if left < soon {
-			list = append(list, certExpiryFinding(left, urgent, v.nodeName(), "The TLS certificate of "+v.nodeName(), v.nameAndAddress()+" reports it as agent.tls.cert.expiry", fix))
+			list = append(list, certExpiryFinding(left, urgent, v.nodeName(), "The TLS certificate on "+v.nodeName(), v.nameAndAddress()+" reports this in the agent.tls.cert.expiry metric", fix))
 		}
 	}
 	return append(list, checkConnectCA(c)...)
 }
 
 func certExpiryFinding(remaining, criticalBelow time.Duration, subject, what, evidence, fix string) finding {
-	f := finding{warning, "certificate", subject, fmt.Sprintf("%s ends in %s.", what, formatDaysOrHours(remaining)), []string{evidence}, fix}
+	f := finding{warning, "certificate", subject, fmt.Sprintf("%s expires in %s.", what, formatDaysOrHours(remaining)), []string{evidence}, fix}
 	if remaining < criticalBelow || remaining <= 0 {
 		f.Severity = critical
 	}
 	if remaining <= 0 {
-		f.Summary = fmt.Sprintf("%s ended %s ago.", what, formatDaysOrHours(-remaining))
+		f.Summary = fmt.Sprintf("%s expired %s ago.", what, formatDaysOrHours(-remaining))
 	}
 	return f
 }
@@ -133,12 +135,12 @@ func (v *agentView) isServerWithDiskError() bool {
 func (c *clusterState) diskErrorEvidence(v *agentView) []string {
 	var list []string
 	if v.leader == "" {
-		list = append(list, v.nameAndAddress()+" knows no leader")
+		list = append(list, v.nameAndAddress()+" has no known leader")
 	}
 	if c.autopilot != nil {
 		for _, s := range c.autopilot.Servers {
 			if s.Name == v.nodeName() && !s.Healthy {
-				list = append(list, "autopilot calls it unhealthy; status "+string(s.Status))
+				list = append(list, "autopilot reports the server as unhealthy, with status "+string(s.Status))
 			}
 		}
 	}
@@ -151,34 +153,35 @@ func diskFindings(node, reporter string, isServer bool, d *api.DataDirInfo) []fi
 	freeSpace := fmt.Sprintf("%s has %s of %s free at %s", reporter, formatBytes(d.FreeBytes), formatBytes(d.TotalBytes), d.Path)
 	loss := ""
 	if isServer {
-		loss = " A server that cannot write its log acknowledges no writes, and cannot be leader."
+		loss = " A server that cannot write its Raft log cannot acknowledge writes or act as leader."
 	}
 	switch {
 	case d.Error != "":
 		f := finding{
-			critical, "disk", node, fmt.Sprintf("The data directory of %s is not writable.", node),
+			critical, "disk", node, fmt.Sprintf("The data directory on %s is not writable.", node),
 			[]string{reporter + ": " + d.Error},
-			"Give the agent's user write permission; check that the disk is not mounted read-only or damaged.",
+			"Grant the agent's user write permission on the directory. Check that the disk is not failing or mounted read-only.",
 		}
 		if d.TotalBytes > 0 {
 			f.Evidence = append(f.Evidence, freeSpace)
 		}
 		if d.TotalBytes > 0 && d.FreeBytes < 1<<20 {
-			f.Summary = fmt.Sprintf("The disk of %s is full: its data directory is not writable.", node)
-			f.Fix = "Free space there, or move data_dir to a larger disk." + loss
+			f.Summary = fmt.Sprintf("The disk on %s is full, so the data directory is not writable.", node)
+			f.Fix = "Free up disk space, or move data_dir to a larger disk." + loss
 		}
 		list = append(list, f)
 	case d.TotalBytes > 0 && (d.FreeBytes < minFreeBytes || float64(d.FreeBytes) < minFreeFraction*float64(d.TotalBytes)):
 		list = append(list, finding{
-			critical, "disk", node, fmt.Sprintf("The disk of %s is nearly full.", node), []string{freeSpace},
-			"Free space there, or move data_dir to a larger disk, before it is full." + loss,
+			critical, "disk", node, fmt.Sprintf("The disk on %s is nearly full.", node), []string{freeSpace},
+			"Free up disk space before it runs out, or move data_dir to a larger disk." + loss,
 		})
 	}
 	if d.FsyncSeconds != nil && *d.FsyncSeconds > slowFsyncSeconds {
 		list = append(list, finding{
-			warning, "disk", node, fmt.Sprintf("The disk of %s is slow.", node),
-			[]string{fmt.Sprintf("%s took %.0f ms to write and sync 4 KiB at %s", reporter, 1000**d.FsyncSeconds, d.Path)},
-			"Every write to the cluster waits for the servers' disks. Put data_dir on its own SSD, and check which other programs write to this disk.",
+			warning, "disk", node, fmt.Sprintf("The disk on %s is slow.", node),
+			[]string{fmt.Sprintf("%s took %.0f ms to write and fsync 4 KiB in %s", reporter, 1000**d.FsyncSeconds, d.Path)},
+			"Server disk latency slows down every write to the cluster. Put data_dir on a dedicated SSD, and check for other " +
+				"processes that write to this disk.",
 		})
 	}
 	return list

@@ -47,21 +47,25 @@ func checkFailedJoins(c *clusterState) []finding {
 		f := finding{Severity: critical, Check: "join", Subject: o.nodeName(), Evidence: o.joinFailures()}
 		switch o.reason {
 		case api.RejectedCopiedData:
-			f.Summary = o.nodeName() + " was refused: its data_dir is a copy of that of another running agent."
-			f.Fix = fmt.Sprintf("Stop %s, empty its whole data_dir, and restart it. No change is needed on the other agents.", o.nodeName())
+			f.Summary = o.nodeName() + " was rejected because its data_dir is a copy of another running agent's."
+			f.Fix = fmt.Sprintf("Stop %s, delete everything in its data_dir, and restart it. No change is needed on the other agents.", o.nodeName())
 		case api.RejectedOtherCluster:
-			f.Summary = o.nodeName() + " was refused: it belongs to another cluster than the agents in its retry_join."
-			f.Fix = fmt.Sprintf("If retry_join names the wrong cluster, correct it. Otherwise save the data that only %s has (`ctl kv export -stale` there), stop it, move its data_dir away, and restart it: "+
-				"\"Two clusters with data\" in docs/how-to/add-and-remove-servers.md. No change is needed on the other agents.", o.nodeName())
+			f.Summary = o.nodeName() + " was rejected because it belongs to a different cluster than the agents in its retry_join."
+			f.Fix = fmt.Sprintf("If retry_join points to the wrong cluster, correct it. Otherwise, back up any data that "+
+				"exists only on %s (run `ctl kv export -stale` on that node), stop the agent, move its data_dir aside, "+
+				"and restart it. No change is needed on the other agents. See docs/how-to/add-and-remove-servers.md.", o.nodeName())
 		case api.RejectedNameReserved:
-			f.Summary = o.nodeName() + " cannot join yet: another agent with the same name has just failed and may return."
-			f.Fix = "Wait: it can use the name 30 seconds after the other agent failed. If both are meant to run, set another node_name here and restart it."
+			f.Summary = o.nodeName() + " cannot join yet because another agent with the same name failed recently and may come back."
+			f.Fix = "Wait for the name to be released, 30 seconds after the other agent failed. If both agents should be " +
+				"running, give this agent a different node_name and restart it."
 		default:
-			f.Summary = o.nodeName() + " has not joined a cluster: none of the addresses in its retry_join answers."
-			f.Fix = "Correct the addresses in retry_join: they must be those of running servers; `ctl join ADDRESS` joins one without a restart. If an address is correct, start the agent there or open its gossip port (8301, TCP and UDP)."
+			f.Summary = o.nodeName() + " has not joined a cluster because none of its retry_join addresses respond."
+			f.Fix = "Make sure retry_join lists the addresses of running servers. To join without a restart, run `ctl join " +
+				"ADDRESS`. If the addresses are correct, start the agents at those addresses or open their gossip port " +
+				"(8301, TCP and UDP)."
 			if expect := o.ownGossipTags()["expect"]; expect != "" {
 				f.Evidence = append(f.Evidence, "bootstrap_expect is "+expect)
-				f.Fix += " If there is no cluster yet: it starts as soon as bootstrap_expect servers have found each other."
+				f.Fix += " A new cluster forms as soon as the number of servers set by bootstrap_expect have joined each other."
 			}
 		}
 		list = append(list, f)
@@ -81,5 +85,6 @@ func (v *agentView) ownGossipTags() map[string]string {
 
 // removeRaftPeerAdvice returns the command that removes a Raft peer, with a warning about data loss.
 func removeRaftPeerAdvice(id string) string {
-	return "`ctl operator raft remove-peer -id " + id + "`. Its data_dir may contain the only copy of some writes: keep it, and save them first as described in docs/how-to/disaster-recovery.md"
+	return "`ctl operator raft remove-peer -id " + id + "`. The server's data_dir may contain the only copy of some writes, " +
+		"so keep it and recover those writes first. See docs/how-to/disaster-recovery.md"
 }

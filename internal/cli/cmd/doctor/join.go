@@ -66,7 +66,7 @@ func (c *clusterState) detectGossipKeyMismatches() {
 			if r.Count == 1 {
 				times = "time"
 			}
-			k.evidence = append(k.evidence, fmt.Sprintf("%s refused gossip from %s %d %s, most recently %s ago: %s",
+			k.evidence = append(k.evidence, fmt.Sprintf("%s rejected gossip from %s %d %s, most recently %s ago: %s",
 				v.nameAndAddress(), r.Host, r.Count, times, formatSeconds(r.SecondsAgo), describeGossipKeyRejection(r.Reason)))
 		}
 	}
@@ -90,11 +90,11 @@ func (c *clusterState) detectGossipKeyMismatches() {
 func describeGossipKeyRejection(reason string) string {
 	switch reason {
 	case api.RejectedNoLocalKey:
-		return "it is encrypted, and this agent has no key"
+		return "the gossip is encrypted, but this agent has no key"
 	case api.RejectedNoRemoteKey:
-		return "it is not encrypted, and this agent has a key"
+		return "the gossip is not encrypted, but this agent has a key"
 	default:
-		return "it is encrypted with a key that this agent does not have"
+		return "the gossip is encrypted with a key that this agent does not have"
 	}
 }
 
@@ -119,7 +119,7 @@ func (v *agentView) detectOwnGossipKeyMismatch(mismatchFor func(netip.Addr) *key
 			if len(k.evidence) >= maxEvidence {
 				continue
 			}
-			k.evidence = append(k.evidence, fmt.Sprintf("%s tried %d times to join, and is alone: %s: %s", v.nameAndAddress(), j.Attempts, f.Address, collapseWhitespace(f.Error)))
+			k.evidence = append(k.evidence, fmt.Sprintf("%s failed to join after %d attempts: %s: %s", v.nameAndAddress(), j.Attempts, f.Address, collapseWhitespace(f.Error)))
 		}
 	}
 }
@@ -163,23 +163,26 @@ func checkGossipKeys(c *clusterState) []finding {
 		if k.node != "" {
 			name = fmt.Sprintf("%s (%s)", k.node, k.host)
 		}
-		whose := cmp.Or(k.rejectedBy, "one of them")
+		whose := cmp.Or(k.rejectedBy, "any member")
 		f := finding{
 			Severity: critical, Check: "gossip-key", Subject: cmp.Or(k.node, k.host.String()), Evidence: k.evidence,
-			Summary: capitalizeLeadingThe(name) + " has a different gossip key than the others, so they cannot read each other's messages.",
-			Fix: fmt.Sprintf("Set encrypt of %s to the key of the others, which `ctl keyring list` on %s shows. A file serf/local.keyring in data_dir overrides encrypt: move it away. Then restart that agent.",
+			Summary: capitalizeLeadingThe(name) + " uses a different gossip encryption key than the other agents, so they " +
+				"cannot read each other's messages.",
+			Fix: fmt.Sprintf("On %s, set encrypt to the cluster's key (run `ctl keyring list` on %s to see it). If "+
+				"serf/local.keyring exists in its data_dir, move that file aside, because it overrides encrypt. Then restart the agent.",
 				name, whose),
 		}
 		switch {
 		case k.missingKey:
-			f.Summary = capitalizeLeadingThe(name) + " has no gossip key, and the others have one: it cannot join."
-			f.Fix = fmt.Sprintf("Set encrypt of %s to the key of the others (`ctl keyring list` on %s), and restart it.", name, whose)
+			f.Summary = capitalizeLeadingThe(name) + " cannot join because it has no gossip encryption key and the other agents require one."
+			f.Fix = fmt.Sprintf("On %s, set encrypt to the cluster's key (run `ctl keyring list` on %s to see it). Then restart the agent.", name, whose)
 		case k.unexpectedKey:
-			f.Summary = capitalizeLeadingThe(name) + " has a gossip key, and the others have none: it cannot join."
-			f.Fix = fmt.Sprintf("Remove encrypt from the configuration of %s, and the file serf/local.keyring from its data_dir; or, better, set the key on all other agents: docs/how-to/encrypt-gossip.md.", name)
+			f.Summary = capitalizeLeadingThe(name) + " cannot join because it has a gossip encryption key and the other agents do not."
+			f.Fix = fmt.Sprintf("On %s, remove the encrypt setting and delete serf/local.keyring from data_dir. Better still, "+
+				"enable gossip encryption on all the other agents. See docs/how-to/encrypt-gossip.md.", name)
 		}
 		if k.node == "" {
-			f.Fix += " If that address is not one of your agents, an unknown program is trying to join: block its access to the gossip port."
+			f.Fix += " If this address is not one of your agents, an unknown process is trying to join. Block its access to the gossip port."
 		}
 		list = append(list, f)
 	}
@@ -209,13 +212,15 @@ func checkRetryJoinAddresses(c *clusterState) []finding {
 		}
 		f := finding{
 			Severity: warning, Check: "join", Subject: v.nodeName(),
-			Fix: "The agent there is not running, its gossip port (8301) cannot be reached, or it has another gossip key (encrypt): compare `ctl keyring list` on both sides, and look for \"decrypt\" in the log (`ctl monitor`). Remove addresses that are no longer used from retry_join.",
+			Fix: "Check that an agent is running at that address and that its gossip port (8301) is reachable. To rule out a " +
+				"gossip encryption key mismatch, compare `ctl keyring list` on both agents and look for \"decrypt\" in the " +
+				"log (`ctl monitor`). Remove unused addresses from retry_join.",
 		}
 		if len(missing) > 0 {
-			f.Summary = fmt.Sprintf("%s has %s in its retry_join, which is not a member.", v.nodeName(), strings.Join(missing, ", "))
-			f.Evidence = []string{fmt.Sprintf("retry_join of %s has %s", v.nameAndAddress(), strings.Join(missing, ", ")), fmt.Sprintf("its %d members have other addresses", len(v.members))}
+			f.Summary = fmt.Sprintf("%s lists addresses in retry_join that do not belong to any member: %s.", v.nodeName(), strings.Join(missing, ", "))
+			f.Evidence = []string{fmt.Sprintf("retry_join on %s includes %s", v.nameAndAddress(), strings.Join(missing, ", ")), fmt.Sprintf("none of the %d known members match", len(v.members))}
 		} else {
-			f.Summary = fmt.Sprintf("%s cannot join a cluster: none of the addresses in its retry_join answers.", v.nodeName())
+			f.Summary = fmt.Sprintf("%s cannot join a cluster because none of its retry_join addresses respond.", v.nodeName())
 		}
 		f.Evidence = append(f.Evidence, failures...)
 		list = append(list, f)
@@ -262,7 +267,7 @@ func (v *agentView) joinFailures() []string {
 	for _, j := range v.gossipDiagnosis().Joins {
 		for _, f := range j.Failures {
 			if j.Pool == "lan" && j.State != "joined" {
-				list = append(list, fmt.Sprintf("%s tried %d times; %s: %s", v.nameAndAddress(), j.Attempts, f.Address, collapseWhitespace(f.Error)))
+				list = append(list, fmt.Sprintf("%s failed to join after %d attempts: %s: %s", v.nameAndAddress(), j.Attempts, f.Address, collapseWhitespace(f.Error)))
 			}
 		}
 	}

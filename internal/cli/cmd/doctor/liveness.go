@@ -37,10 +37,11 @@ func (c *clusterState) detectExitedMembers() {
 			case p.PingError == "":
 				reached[p.Member] = true
 			case provesProcessExited(p):
-				c.exited[p.Member] = append(c.exited[p.Member], fmt.Sprintf("%s received a packet from %s %s ago, and now its host refuses connections to %s: the agent has ended",
+				c.exited[p.Member] = append(c.exited[p.Member], fmt.Sprintf("%s received a packet from %s %s ago, but connections to %s "+
+					"are now refused, so the agent has exited",
 					v.nameAndAddress(), p.Member, formatSeconds(*p.HeardSecondsAgo), p.Address))
 			case c.isServerUnresponsive(p.Member):
-				c.exited[p.Member] = append(c.exited[p.Member], fmt.Sprintf("%s answers neither the other servers nor %s", p.Member, v.nameAndAddress()))
+				c.exited[p.Member] = append(c.exited[p.Member], fmt.Sprintf("%s is not responding to the other servers or to %s", p.Member, v.nameAndAddress()))
 			case p.StreamError == "":
 				reached[p.Member] = true
 			}

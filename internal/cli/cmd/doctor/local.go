@@ -61,8 +61,8 @@ func (l *localHost) formatConfigPaths() string { return strings.Join(l.paths, ",
 func (l *localHost) addConfigWarnings(warnings []config.Warning) {
 	for _, w := range warnings {
 		l.findings = append(l.findings, finding{
-			note, "config", w.Key, upperFirst(w.Text), []string{(config.Problem{Where: w.Where, Key: w.Key, What: "the agent logs this warning when it starts"}).String()},
-			"No change is needed if this is intended.",
+			note, "config", w.Key, upperFirst(w.Text), []string{(config.Problem{Where: w.Where, Key: w.Key, What: "the agent logs this warning at startup"}).String()},
+			"No action is needed if this is intended.",
 		})
 	}
 }
@@ -82,16 +82,16 @@ func (l *localHost) addConfigErrors(err error) {
 	}
 	for _, p := range problems {
 		f := finding{
-			critical, "config", p.Key, "The configuration is not valid: the agent does not start with it.",
+			critical, "config", p.Key, "The configuration is invalid and prevents the agent from starting.",
 			[]string{config.Problem{Where: p.Where, Key: p.Key, What: p.What}.String()},
-			"Correct it, and check it with `ctl validate " + strings.Join(l.paths, " ") + "`.",
+			"Correct the configuration, then run `ctl validate " + strings.Join(l.paths, " ") + "`.",
 		}
 		if p.Do != "" {
 			f.Fix = upperFirst(p.Do) + "."
 		}
 		l.findings = append(l.findings, f)
 	}
-	l.unchecked = append(l.unchecked, "ports and data directory of this machine: the configuration in "+l.formatConfigPaths()+" is not valid")
+	l.unchecked = append(l.unchecked, "local ports and data directory: the configuration in "+l.formatConfigPaths()+" is invalid")
 }
 
 // httpAPIAddresses returns the addresses at which this host can reach the agent's HTTP API.
@@ -188,15 +188,15 @@ func (l *localHost) checkPortsAvailable(localAgent *agentView, c *clusterState) 
 		case err == nil, errors.Is(err, syscall.EADDRINUSE) && localAgent != nil:
 			continue
 		case errors.Is(err, syscall.EADDRINUSE) && apiRejected:
-			l.unchecked = append(l.unchecked, at+" is in use, possibly by this agent, which does not allow a request for its name")
+			l.unchecked = append(l.unchecked, at+" is in use, possibly by this agent, which rejected the request to identify itself")
 			continue
 		case errors.Is(err, syscall.EADDRINUSE):
-			f.Summary = fmt.Sprintf("The port %s is in use by another program.", at)
-			f.Fix = fmt.Sprintf("Find it (`ss -lnp -A %s` as root names it) and stop it, or change %s.", p.network, p.key)
+			f.Summary = fmt.Sprintf("Port %s is in use by another process.", at)
+			f.Fix = fmt.Sprintf("Find the process (run `ss -lnp -A %s` as root) and stop it, or change %s.", p.network, p.key)
 			f.Evidence = []string{err.Error(), l.describeSilentLocalAgent()}
 		case errors.Is(err, syscall.EADDRNOTAVAIL):
-			f.Summary = fmt.Sprintf("The address %s is not one of this machine.", at)
-			f.Fix = fmt.Sprintf("Change bind_addr, client_addr or %s: `ip address` lists those of this machine.", p.key)
+			f.Summary = fmt.Sprintf("Address %s is not available on this host.", at)
+			f.Fix = fmt.Sprintf("Change bind_addr, client_addr or %s. Run `ip address` to list this host's addresses.", p.key)
 			f.Evidence = []string{err.Error()}
 		default: // usually a missing permission, which the agent's user may have
 			l.unchecked = append(l.unchecked, at+": "+err.Error())
@@ -208,9 +208,9 @@ func (l *localHost) checkPortsAvailable(localAgent *agentView, c *clusterState) 
 
 func (l *localHost) describeSilentLocalAgent() string {
 	if at := l.httpAPIAddresses(); len(at) > 0 {
-		return fmt.Sprintf("no agent named %s answers at %s", l.rt.NodeName, at[0])
+		return fmt.Sprintf("no agent named %s is responding at %s", l.rt.NodeName, at[0])
 	}
-	return "the agent of this configuration was not asked"
+	return "the agent that uses this configuration was not queried"
 }
 
 // tryListen listens on the address and closes it again.
@@ -251,7 +251,8 @@ func (l *localHost) checkDataDir() {
 	took, err := disk.MeasureFsync(dir)
 	switch {
 	case errors.Is(err, fs.ErrPermission):
-		l.unchecked = append(l.unchecked, fmt.Sprintf("data directory: this user has no write permission for %s; run doctor as the agent's user, or as root", dir))
+		l.unchecked = append(l.unchecked, fmt.Sprintf("data directory: the current user cannot write to %s; run doctor as the "+
+			"agent's user or as root", dir))
 		return
 	case err != nil:
 		d.Error = err.Error()
@@ -259,5 +260,5 @@ func (l *localHost) checkDataDir() {
 		seconds := took.Seconds()
 		d.FsyncSeconds = &seconds
 	}
-	l.findings = append(l.findings, diskFindings(l.rt.NodeName, "this machine", l.rt.Server, d)...)
+	l.findings = append(l.findings, diskFindings(l.rt.NodeName, "this host", l.rt.Server, d)...)
 }

@@ -62,7 +62,7 @@ func TestLocalHostChecks(t *testing.T) {
 		evidence, fix string // of the first finding
 		unchecked     string
 	}{
-		{name: "all is free, and no agent runs", unchecked: "the cluster: Error querying the agent at http://%s:8500"},
+		{name: "all is free, and no agent runs", unchecked: "cluster state: Error querying the agent at http://%s:8500"},
 		{
 			name: "an unknown key", more: `, "servr": true`,
 			found: "critical config/servr", evidence: "agent.json:1:", fix: "server", unchecked: "the configuration in ",
@@ -73,15 +73,15 @@ func TestLocalHostChecks(t *testing.T) {
 		},
 		{
 			name: "a warning is a note", more: `, "server": true, "bootstrap_expect": 3`,
-			found: "note config/bootstrap_expect", evidence: "agent.json:1:", unchecked: "the cluster: ",
+			found: "note config/bootstrap_expect", evidence: "agent.json:1:", unchecked: "cluster state: ",
 		},
 		{
 			name: "an address of another machine", more: `, "addresses": {"http": "192.0.2.1"}`,
-			found: "critical port/192.0.2.1:8500/tcp", evidence: "cannot assign", fix: "client_addr", unchecked: "the cluster: ",
+			found: "critical port/192.0.2.1:8500/tcp", evidence: "cannot assign", fix: "client_addr", unchecked: "cluster state: ",
 		},
 		{
 			name: "a port of another program", prepare: func(t *testing.T, p testHost) { p.occupyPort(t, "8600") },
-			found: "critical port/%s:8600/tcp", evidence: "address already in use", fix: "ports.dns", unchecked: "the cluster: ",
+			found: "critical port/%s:8600/tcp", evidence: "address already in use", fix: "ports.dns", unchecked: "cluster state: ",
 		},
 		{
 			name: "an invalid data directory", prepare: func(t *testing.T, p testHost) {
@@ -89,7 +89,7 @@ func TestLocalHostChecks(t *testing.T) {
 					t.Fatal(err)
 				}
 			},
-			found: "critical config/data_dir", evidence: "is not a directory", fix: "Name a directory", unchecked: "the cluster: ",
+			found: "critical config/data_dir", evidence: "is not a directory", fix: "Specify a writable directory", unchecked: "cluster state: ",
 		},
 	} {
 		t.Run(c.name, func(t *testing.T) {
@@ -153,7 +153,7 @@ func TestPortsHeldByUnidentifiedAgent(t *testing.T) {
 	l := loadLocalConfig([]string{p.dir})
 	c := &clusterState{views: []*agentView{{address: l.httpAPIAddresses()[0], err: queryAgentError(t, agent.URL)}}}
 	l.checkPortsAndDisk(c)
-	if len(l.findings) > 0 || len(l.unchecked) != 1 || !strings.Contains(l.unchecked[0], "does not allow a request") {
+	if len(l.findings) > 0 || len(l.unchecked) != 1 || !strings.Contains(l.unchecked[0], "rejected the request to identify itself") {
 		t.Errorf("found %+v, not checked %q", l.findings, l.unchecked)
 	}
 }

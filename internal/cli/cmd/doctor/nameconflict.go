@@ -47,7 +47,7 @@ func (c *clusterState) collectNameConflicts() {
 				byAddress[key] = known
 				c.nameConflicts = append(c.nameConflicts, known)
 			}
-			known.evidence = append(known.evidence, fmt.Sprintf("%s reports that it refused the agent at %s %s ago, because the one at %s has the same name",
+			known.evidence = append(known.evidence, fmt.Sprintf("%s rejected the agent at %s %s ago because the agent at %s has the same name",
 				v.nameAndAddress(), n.Rejected, formatSeconds(n.SecondsAgo), n.Holder))
 		}
 	}
@@ -70,7 +70,7 @@ func (c *clusterState) evidenceOfNoResponse(address string) string {
 		}
 		for _, p := range v.reprobes {
 			if p.Address == address && p.PingError != "" && p.StreamError != "" {
-				return v.nameAndAddress() + " gets no answer from " + address
+				return v.nameAndAddress() + " gets no response from " + address
 			}
 		}
 	}
@@ -84,16 +84,18 @@ func checkNameConflicts(c *clusterState) []finding {
 	for _, n := range c.nameConflicts {
 		f := finding{
 			Severity: critical, Check: "name", Subject: n.Name, Evidence: n.evidence,
-			Summary: fmt.Sprintf("Two agents have the name %s: the one at %s is a member, the one at %s was refused.", n.Name, n.Holder, n.Rejected),
-			Fix:     fmt.Sprintf("Set another node_name on one of them, preferably the one at %s, and restart it.", n.Rejected),
+			Summary: fmt.Sprintf("Two agents are named %s. The agent at %s is a member, and the agent at %s was rejected.", n.Name, n.Holder, n.Rejected),
+			Fix:     fmt.Sprintf("Change node_name on one of the agents, preferably the one at %s, and restart it.", n.Rejected),
 		}
 		if n.SameNodeID {
-			f.Fix = fmt.Sprintf("The data_dir of one is a copy of the other's: stop the copy, which is probably the agent at %s, empty its whole data_dir, set another node_name there, and restart it.", n.Rejected)
+			f.Fix = fmt.Sprintf("One agent's data_dir was copied from the other. Stop the agent that uses the copy (probably "+
+				"the one at %s), delete everything in its data_dir, change its node_name, and restart it.", n.Rejected)
 		}
 		if evidence := c.evidenceOfNoResponse(n.Holder); evidence != "" {
-			f.Summary = fmt.Sprintf("The agent at %s is waiting for the name %s: the one at %s had it and does not answer.", n.Rejected, n.Name, n.Holder)
+			f.Summary = fmt.Sprintf("The agent at %s is waiting for the name %s to be released by the agent at %s, which is not responding.", n.Rejected, n.Name, n.Holder)
 			f.Evidence = append(f.Evidence, evidence)
-			f.Fix = "Wait a minute and run the command again: a new agent can use the name 30 seconds after the old one was marked as failed. Only if both are meant to run: " + lowerFirst(f.Fix)
+			f.Fix = "Wait a minute and run doctor again. The name is released 30 seconds after the old agent is marked as " +
+				"failed. If both agents should be running: " + lowerFirst(f.Fix)
 		}
 		list = append(list, f)
 	}

@@ -28,21 +28,24 @@ func (o *options) readPeerings(ctx context.Context, views []*agentView) (list []
 func checkPeerings(c *clusterState) []finding {
 	var list []finding
 	for _, p := range c.peerings {
-		f := finding{Check: "peering", Subject: p.Name, Evidence: []string{"its state is " + string(p.State)}}
+		f := finding{Check: "peering", Subject: p.Name, Evidence: []string{"the peering state is " + string(p.State)}}
 		switch p.State {
 		case api.PeeringStateFailing:
-			f.Severity, f.Summary = warning, fmt.Sprintf("There is no connection to the cluster %s.", p.Name)
+			f.Severity, f.Summary = warning, fmt.Sprintf("The connection to peer cluster %s is down.", p.Name)
 			if n := len(p.StreamStatus.ImportedServices); n > 0 {
-				f.Evidence = append(f.Evidence, fmt.Sprintf("the last known state of its services (%d) stays in use", n))
+				f.Evidence = append(f.Evidence, fmt.Sprintf("the last known state of its imported services (%d) is still being used", n))
 			}
-			f.Fix = "The servers of that cluster connect to ports.grpc_tls of the servers here: check that both clusters run, and that the port is open."
+			f.Fix = "The peer's servers connect to ports.grpc_tls on this cluster's servers. Check that both clusters are " +
+				"running and that the port is open."
 			if len(p.PeerServerAddresses) > 0 {
-				f.Fix = "The servers here connect to " + strings.Join(p.PeerServerAddresses, ", ") + ": check that its servers run, and that the port is open."
+				f.Fix = "This cluster's servers connect to " + strings.Join(p.PeerServerAddresses, ", ") + ". Check that the peer's servers are running and that the port is open."
 			}
-			f.Fix += " The log of the leader contains the reason (`ctl monitor`)."
+			f.Fix += " Run `ctl monitor` on the leader to see the error."
 		case api.PeeringStateTerminated:
-			f.Severity, f.Summary = note, fmt.Sprintf("The cluster %s has ended the connection; its services are no longer found here.", p.Name)
-			f.Fix = fmt.Sprintf("If this is intended: `ctl peering delete -name %s`. Otherwise connect again with a new token of that cluster.", p.Name)
+			f.Severity, f.Summary = note, fmt.Sprintf("Peer cluster %s has terminated the peering. Its services can no longer "+
+				"be discovered from this cluster.", p.Name)
+			f.Fix = fmt.Sprintf("If this is intended, run `ctl peering delete -name %s`. Otherwise, establish the peering "+
+				"again with a new peering token from that cluster.", p.Name)
 		default:
 			continue
 		}

@@ -191,7 +191,7 @@ func (o *options) queryCluster(ctx context.Context, fallbackAddrs []string) (*cl
 	wg.Go(func() { c.peerings, peeringsErr = o.readPeerings(ctx, c.viewsUsingOperatorToken()) })
 	wg.Wait()
 	if peeringsErr != nil {
-		c.markUnchecked("connections to other clusters", peeringsErr)
+		c.markUnchecked("cluster peerings", peeringsErr)
 	}
 	if c.datacenters.err != nil {
 		c.markUnchecked("other datacenters", c.datacenters.err)
@@ -216,7 +216,7 @@ func (o *options) queryRemainingMembers(ctx context.Context, c *clusterState) {
 	others := c.unqueriedMembers()
 	if n := len(others) - maxDiscoveredMembers; n > 0 {
 		others = others[:maxDiscoveredMembers]
-		c.unchecked = append(c.unchecked, fmt.Sprintf("%d members: -all queries %d others, servers first; give more with -addr", n, maxDiscoveredMembers))
+		c.unchecked = append(c.unchecked, fmt.Sprintf("%d members: -all queries at most %d members, servers first; use -addr to add more", n, maxDiscoveredMembers))
 	}
 	first, before := c.reachableViews()[0], len(c.views)
 	if !first.hasACLsEnabled() {
@@ -341,7 +341,7 @@ func (o *options) queryAgent(ctx context.Context, v *agentView) error {
 		return err
 	}
 	if v.nodeName() == "" {
-		return cli.Failf("the response is not from an agent: /v1/agent/self contains no node name")
+		return cli.Failf("the response is not from an agent: /v1/agent/self returned no node name")
 	}
 	v.settings = parseAgentSettings(v.self.DebugConfig)
 	// The connection is already open, so the Date header was written about halfway between sending and receiving.
@@ -441,15 +441,15 @@ func (o *options) readClusterWideState(ctx context.Context, c *clusterState) {
 	reasons := map[string]error{}
 	for _, v := range views {
 		if v.isClientCutOffFromServers() { // each request would wait for its timeout
-			for _, what := range []string{"raft peers", "services", "health of servers"} {
-				reasons[what] = cmp.Or(reasons[what], fmt.Errorf("no server answers %s", v.nodeName()))
+			for _, what := range []string{"Raft peers", "services", "server health"} {
+				reasons[what] = cmp.Or(reasons[what], fmt.Errorf("%s cannot reach any server", v.nodeName()))
 			}
 			continue
 		}
 		agent := o.clientFor(v, nil)
 		if c.servers == nil {
 			if servers, err := clusterhealth.ReadServers(ctx, agent, v.members, v.filtered, v.leader != ""); err != nil {
-				reasons["raft peers"] = err
+				reasons["Raft peers"] = err
 			} else {
 				c.raftFrom, c.servers = v, servers
 				if servers.Level() != health.OK {
@@ -469,7 +469,7 @@ func (o *options) readClusterWideState(ctx context.Context, c *clusterState) {
 		}
 		if c.subsets == nil {
 			if found, err := o.readServiceSubsets(ctx, v); err != nil {
-				reasons["subsets of services"] = err
+				reasons["service subsets"] = err
 			} else {
 				c.subsets = found
 			}
@@ -480,7 +480,7 @@ func (o *options) readClusterWideState(ctx context.Context, c *clusterState) {
 			_, err := agent.Get(quick, "/v1/operator/autopilot/state", client.Options{}, &state)
 			cancel()
 			if err != nil {
-				reasons["health of servers"] = err
+				reasons["server health"] = err
 			} else {
 				c.autopilot = &state
 			}
@@ -500,35 +500,35 @@ func (o *options) readClusterWideState(ctx context.Context, c *clusterState) {
 		}
 	}
 	if c.servers == nil {
-		c.unknown = append(c.unknown, "raft peers: "+clusterhealth.DescribeError(cmp.Or(reasons["raft peers"], errNoMemberQueried)))
+		c.unknown = append(c.unknown, "Raft peers: "+clusterhealth.DescribeError(cmp.Or(reasons["Raft peers"], errNoMemberQueried)))
 	}
 	if c.services == nil {
 		c.unknown = append(c.unknown, "services: "+clusterhealth.DescribeError(cmp.Or(reasons["services"], errNoMemberQueried)))
 	} else {
 		c.unknown = append(c.unknown, c.services.Gaps.Causes()...)
 	}
-	if err := reasons["subsets of services"]; c.subsets == nil && err != nil {
-		c.markUnchecked("subsets of services", err)
+	if err := reasons["service subsets"]; c.subsets == nil && err != nil {
+		c.markUnchecked("service subsets", err)
 	}
 	if c.subsets != nil && c.subsets.unread > 0 {
-		c.unchecked = append(c.unchecked, fmt.Sprintf("%d subsets of services: only %d are read", c.subsets.unread, maxSubsets))
+		c.unchecked = append(c.unchecked, fmt.Sprintf("%d service subsets: at most %d are checked", c.subsets.unread, maxSubsets))
 	}
 	if c.autopilot == nil {
 		why := errNoLeader
 		if len(views) == 0 {
 			why = errNoMemberQueried
 		}
-		c.markUnchecked("health of servers", cmp.Or(reasons["health of servers"], why))
+		c.markUnchecked("server health", cmp.Or(reasons["server health"], why))
 	}
 	if err := reasons["scheduled snapshots"]; c.snapshots == nil && err != nil {
 		c.markUnchecked("scheduled snapshots", err)
 	}
 	for _, v := range c.reachableViews() {
 		if v.diagnosis == nil {
-			c.markUnchecked("disk and gossip probes of "+v.nameAndAddress(), v.diagnosisErr)
+			c.markUnchecked("disk and gossip probes on "+v.nameAndAddress(), v.diagnosisErr)
 		}
 		if v.blockedErr != nil && !agentconn.IsNotFound(v.blockedErr) { // Consul has no such route
-			c.unknown = append(c.unknown, "blocked registrations of "+v.nameAndAddress()+": "+clusterhealth.DescribeError(v.blockedErr))
+			c.unknown = append(c.unknown, "blocked registrations on "+v.nameAndAddress()+": "+clusterhealth.DescribeError(v.blockedErr))
 		}
 	}
 	for _, v := range c.views {
@@ -536,18 +536,20 @@ func (o *options) readClusterWideState(ctx context.Context, c *clusterState) {
 		switch {
 		case v.err == nil || v.explicit:
 		case response.Code == http.StatusForbidden:
-			c.unknown = append(c.unknown, fmt.Sprintf("the agent at %s: %s; -all needs agent:read for every member, and -addr sends the token itself", v.address, clusterhealth.DescribeError(v.err)))
+			c.unknown = append(c.unknown, fmt.Sprintf("agent at %s: %s; -all requires agent:read on every member; use -addr "+
+				"to send your token to this agent directly", v.address, clusterhealth.DescribeError(v.err)))
 		case agentconn.IsStatusError(v.err):
-			c.unchecked = append(c.unchecked, fmt.Sprintf("%s: %v; to query it with your token, give it with -addr", v.address, v.err))
+			c.unchecked = append(c.unchecked, fmt.Sprintf("%s: %v; use -addr to query this agent with your token", v.address, v.err))
 		default:
-			c.unchecked = append(c.unchecked, v.address+" does not answer; if its HTTP API has another address, give it with -addr")
+			c.unchecked = append(c.unchecked, v.address+" is not responding; if the agent's HTTP API has a different address, "+
+				"specify it with -addr")
 		}
 	}
 }
 
 var (
 	errNoLeader        = errors.New("the cluster has no leader")
-	errNoMemberQueried = errors.New("no member of the cluster was queried")
+	errNoMemberQueried = errors.New("no cluster member was queried")
 )
 
 func (c *clusterState) markUnchecked(what string, err error) {
@@ -575,7 +577,7 @@ func (o *options) clientFor(v *agentView, header http.Header) *client.Client {
 	}
 	return client.NewHTTP(send, client.ErrorFormat{
 		Status: client.ConsulStatusError,
-		Decode: func(_, path string, err error) error { return fmt.Errorf("read the response to %s: %w", path, err) },
+		Decode: func(_, path string, err error) error { return fmt.Errorf("decode response from %s: %w", path, err) },
 	}).WithTimeout(o.timeout)
 }
 

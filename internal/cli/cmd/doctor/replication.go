@@ -57,12 +57,13 @@ func checkSuspendedReplication(c *clusterState) (list []finding) {
 				Severity: critical,
 				Check:    "replication",
 				Subject:  name + "/" + f.Datacenter,
-				Summary:  fmt.Sprintf("%s has suspended replication from %s, which is now another cluster.", name, f.Datacenter),
+				Summary:  fmt.Sprintf("%s has suspended replication from %s, which is now a different cluster.", name, f.Datacenter),
 				Evidence: []string{
-					fmt.Sprintf("%s keeps the data that it replicated from cluster %s", name, f.Pinned),
-					fmt.Sprintf("the cluster ID of %s is %s", f.Datacenter, cmp.Or(f.Found, "unknown: it runs an older version")),
+					fmt.Sprintf("%s still holds the data it replicated from cluster %s", name, f.Pinned),
+					fmt.Sprintf("the cluster ID of %s is %s", f.Datacenter, cmp.Or(f.Found, "unknown (it runs an older version)")),
 				},
-				Fix: fmt.Sprintf("Restore a snapshot of the old cluster in %s, and replication resumes. To replace the data in %s with that of the new cluster instead: `%s`. See docs/how-to/disaster-recovery.md.",
+				Fix: fmt.Sprintf("To resume replication, restore a snapshot of the old cluster in %s. To replace the data in "+
+					"%s with the new cluster's data instead, run `%s`. See docs/how-to/disaster-recovery.md.",
 					f.Datacenter, name, f.Command),
 			})
 		}

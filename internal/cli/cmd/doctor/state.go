@@ -7,7 +7,7 @@ import (
 	"github.com/ctl-sh/ctl/internal/api/health"
 )
 
-// summarizeServers describes the servers in one line, such as "Leader s1; 3 of 3 servers, 1 may fail". It returns "" if
+// summarizeServers describes the servers in one line, such as "Leader s1; 3 of 3 servers, failure tolerance 1". It returns "" if
 // their state is unknown.
 func (c *clusterState) summarizeServers() string {
 	if c.servers == nil || c.servers.Voters == 0 {
@@ -28,18 +28,20 @@ func checkTooFewServers(c *clusterState) []finding {
 		return nil
 	}
 	f := finding{
-		Severity: warning, Check: "servers", Summary: fmt.Sprintf("The cluster has fewer servers than it is meant to have: %s.", s),
-		Evidence: []string{fmt.Sprintf("%s is %d, and %d servers have a vote", s.WantedBy, s.Wanted, s.Voters)},
-		Fix: fmt.Sprintf("Start the missing server again, or a new one in its place (docs/how-to/replace-a-server.md). If %d is the right number from now on: `ctl operator autopilot set-config -min-quorum %d`.",
+		Severity: warning, Check: "servers", Summary: fmt.Sprintf("The cluster has fewer servers than expected: %s.", s),
+		Evidence: []string{fmt.Sprintf("%s is %d, but the current voter count is %d", s.WantedBy, s.Wanted, s.Voters)},
+		Fix: fmt.Sprintf("Restart or replace the missing server (see docs/how-to/replace-a-server.md). If you intend to run "+
+			"%d servers, run `ctl operator autopilot set-config -min-quorum %d`.",
 			s.Voters, s.Voters),
 	}
 	if len(s.Removed) > 0 {
-		f.Evidence = append(f.Evidence, "missing, because they failed or left: "+health.FormatNames(s.DescribeMissing()))
+		f.Evidence = append(f.Evidence, "failed or left: "+health.FormatNames(s.DescribeMissing()))
 	}
 	if joining := s.PendingVoters(); len(joining) > 0 {
-		f.Evidence = append(f.Evidence, "without a vote yet: "+health.FormatNames(joining))
+		f.Evidence = append(f.Evidence, "not yet voting: "+health.FormatNames(joining))
 		if len(joining) >= s.Wanted-s.Voters {
-			f.Fix = "Wait: a server gets its vote after it has been healthy for autopilot's server_stabilization_time, 10 s by default."
+			f.Fix = "Wait for the server to be promoted. It becomes a voter once it has been healthy for autopilot's " +
+				"server_stabilization_time (10s by default)."
 		}
 	}
 	return []finding{f}
@@ -53,24 +55,25 @@ func checkServiceHealth(c *clusterState) []finding {
 		return nil
 	}
 	var list []finding
-	from := "according to the catalog, read from " + c.servicesFrom.nameAndAddress()
+	from := "catalog data read from " + c.servicesFrom.nameAndAddress()
 	if len(s.Down) > 0 || s.Failing > 0 { // the report lists the gaps separately
 		severity, text := warning, s.Summary()
 		if s.Level() == health.Critical {
 			severity = critical
 		}
 		if len(s.Down) == 1 {
-			text = "The service " + text // text starts with the service name
+			text = "Service " + text // text starts with the service name
 		}
 		list = append(list, finding{
 			severity, "services", "", text + ".", append(s.FailureSummaries(), from),
-			"`ctl health` shows all failing checks with their reasons.",
+			"Run `ctl health` to see all failing checks and their reasons.",
 		})
 	}
 	if len(s.Maintenance) > 0 {
 		list = append(list, finding{
 			note, "maintenance", "", "In maintenance mode: " + health.FormatNames(s.Maintenance) + ".", []string{from},
-			"None, if this is intended. Otherwise run `ctl drain -undo NODE` for a node, or `ctl maint -disable -service ID` on the node of a service.",
+			"No action is needed if this is intended. Otherwise, run `ctl drain -undo NODE` for a node, or run `ctl maint " +
+				"-disable -service ID` on the node that hosts the service.",
 		})
 	}
 	return list
@@ -84,12 +87,14 @@ func checkScheduledSnapshots(c *clusterState) []finding {
 	}
 	f := finding{
 		Severity: warning, Check: "snapshots", Summary: "Scheduled snapshots: " + s.String() + ".",
-		Evidence: []string{fmt.Sprintf("%s, the leader, stores them in %s", s.Node, s.Place)},
-		Fix:      "The log of the leader shows the reason (`ctl monitor`). Until it is corrected, save one with `ctl snapshot save FILE`.",
+		Evidence: []string{fmt.Sprintf("the leader, %s, stores snapshots in %s", s.Node, s.Place)},
+		Fix: "Run `ctl monitor` on the leader to see the error. Until it is fixed, save snapshots manually with `ctl " +
+			"snapshot save FILE`.",
 	}
 	if s.Error != "" {
 		f.Evidence = append(f.Evidence, s.Error)
-		f.Fix = "Correct the reason, or snapshot_agent in the configuration of the servers; the leader retries within ten minutes. Until then, save one with `ctl snapshot save FILE`."
+		f.Fix = "Fix the error above, or correct snapshot_agent in the server configuration. The leader retries within ten " +
+			"minutes. Until then, save snapshots manually with `ctl snapshot save FILE`."
 	}
 	return []finding{f}
 }

@@ -120,21 +120,21 @@ func checkEmptyServiceSubsets(c *clusterState) []finding {
 		}
 		f := finding{
 			Severity: note, Check: "subset", Subject: s.service + "/" + s.name,
-			Summary:  fmt.Sprintf("The subset %s of the service %s selects none of its instances.", s.name, s.service),
-			Evidence: []string{fmt.Sprintf("the configuration entry service-resolver/%s has the filter %s, read from %s", s.service, s.filter, c.subsets.from.nameAndAddress())},
-			Fix:      "None, if the instances are still to come or no longer exist. Otherwise correct",
+			Summary:  fmt.Sprintf("Subset %s of service %s matches no instances.", s.name, s.service),
+			Evidence: []string{fmt.Sprintf("config entry service-resolver/%s has the filter %s (read from %s)", s.service, s.filter, c.subsets.from.nameAndAddress())},
+			Fix:      "No action is needed if the instances have not been deployed yet or have been retired. Otherwise, correct",
 		}
 		if s.filterError != "" {
-			f.Summary = fmt.Sprintf("The filter for the subset %s of the service %s is invalid.", s.name, s.service)
+			f.Summary = fmt.Sprintf("Subset %s of service %s has an invalid filter.", s.name, s.service)
 			f.Evidence = append(f.Evidence, s.filterError)
 			f.Fix = "Correct"
 		}
 		if s.used {
 			f.Severity = warning
-			f.Evidence = append(f.Evidence, "calls to the service can lead there")
+			f.Evidence = append(f.Evidence, "traffic to the service can be routed to this subset")
 			f.Fix = "Correct"
 		}
-		f.Fix += fmt.Sprintf(" the filter with `ctl config write`; `ctl config chain %s` shows where calls go.", s.service)
+		f.Fix += fmt.Sprintf(" the filter with `ctl config write`. Run `ctl config chain %s` to see how traffic is routed.", s.service)
 		list = append(list, f)
 	}
 	return list

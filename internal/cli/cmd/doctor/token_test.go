@@ -23,7 +23,7 @@ func TestAllSendsTheTokenToNoMember(t *testing.T) {
 		return (&net.Dialer{}).DialContext(ctx, network, address)
 	}
 	got := clitest.Do(t, NewCommand, clitest.Run{Args: []string{"doctor", "-all", "-token", token}, Agent: given, Dial: dial})
-	if _, unknown, _ := strings.Cut(got.Out, "UNKNOWN"); got.Code != 3 || strings.Count(unknown, "the servers issue no credentials") != 2 {
+	if _, unknown, _ := strings.Cut(got.Out, "UNKNOWN"); got.Code != 3 || strings.Count(unknown, "the servers cannot issue credentials") != 2 {
 		t.Errorf("got\n%s%s\nwant both members as unknown, with the reason", got.Out, got.Err)
 	}
 	for _, r := range members.Requests() {

@@ -14,10 +14,11 @@ func NewCommand(f *cli.Factory) *cobra.Command {
 	var e api.UserEvent
 	cmd := &cobra.Command{
 		Use:   "event [options] [PAYLOAD]",
-		Short: "Send an event to the agents of a datacenter",
-		Long: `Send an event to all agents of a datacenter, or to those whose node and services match
-the regular expressions. Watches of type event receive it. Name and payload may have
-about 400 bytes together. An agent that does not run at that moment misses the event.`,
+		Short: "Send a user event to the agents in a datacenter",
+		Long: `Send a user event to all agents in a datacenter, or only to agents whose node and
+services match the given regular expressions. Use an event watch to receive it.
+The name and payload are limited to about 400 bytes in total. Agents that are
+down when the event is sent do not receive it.`,
 		Example: `ctl event -name deploy v42
 ctl event -name reload -service '^web' -tag canary
 ctl watch -type event -name deploy cat`,
@@ -34,7 +35,7 @@ ctl watch -type event -name deploy cat`,
 			if err != nil {
 				return err
 			}
-			if ok, err := change.Begin("send the event %s", e.Name); !ok || err != nil {
+			if ok, err := change.Begin("send event %s", e.Name); !ok || err != nil {
 				return err
 			}
 			id, _, err := client.Event().Fire(&e, conn.WriteOptions(cmd.Context()))
@@ -46,9 +47,9 @@ ctl watch -type event -name deploy cat`,
 	}
 	flags := cmd.Flags()
 	flags.StringVar(&e.Name, "name", "", "`NAME` of the event")
-	flags.StringVar(&e.NodeFilter, "node", "", "only nodes whose name matches `REGEXP`")
-	flags.StringVar(&e.ServiceFilter, "service", "", "only nodes with a service whose ID matches `REGEXP`")
-	flags.StringVar(&e.TagFilter, "tag", "", "only if the service has a tag that matches `REGEXP`; needs -service")
+	flags.StringVar(&e.NodeFilter, "node", "", "only target nodes whose name matches `REGEXP`")
+	flags.StringVar(&e.ServiceFilter, "service", "", "only target nodes with a service ID that matches `REGEXP`")
+	flags.StringVar(&e.TagFilter, "tag", "", "only target services with a tag that matches `REGEXP`; requires -service")
 	conn = f.ConnectServer(cmd)
 	change = f.Change(cmd, conn)
 	return cmd
@@ -59,12 +60,13 @@ ctl watch -type event -name deploy cat`,
 func NewExecCommand(*cli.Factory) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:                "exec",
-		Short:              "Not available: use ssh or ctl watch",
+		Short:              "Not supported; use ssh or ctl watch",
 		Hidden:             true,
 		DisableFlagParsing: true,
 		RunE: func(*cobra.Command, []string) error {
-			return cli.Failf("Remote execution does not exist, on purpose: a single token could run programs on all machines. Use ssh, or " +
-				"\"ctl watch -type=event -name=NAME PROGRAM\" on the machines and \"ctl event -name=NAME\". Nothing was done")
+			return cli.Failf("Remote execution is intentionally not supported, because it would let a single token run " +
+				"commands on every host. Use ssh, or run \"ctl watch -type=event -name=NAME COMMAND\" on the hosts and " +
+				"trigger it with \"ctl event -name=NAME\". Nothing was done")
 		},
 	}
 	return cmd

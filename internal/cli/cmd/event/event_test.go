@@ -47,6 +47,6 @@ func TestExecFailsWithAnyFlags(t *testing.T) {
 		Name: "Consul's flags",
 		Args: "exec -node web -shell=false uptime",
 		Code: 1,
-		Err:  "Remote execution does not exist",
+		Err:  "Remote execution is intentionally not supported",
 	}})
 }

@@ -37,26 +37,33 @@ func NewCommand(f *cli.Factory) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:        "health [options] [service NAME|node NAME]",
 		SuggestFor: []string{"status"},
-		Short:      "Show the health of the cluster, a service or a node",
-		Long: `Show the health of the cluster: its leader, its members, how many services and
-checks are passing, and every check that is not, the worst first. Without a leader,
-show the last state that the agent's server has.
+		Short:      "Show what is failing in the cluster right now",
+		Long: `Show the current health of the cluster: the leader, the members, service and
+check counts, and every check that is not passing, most severe first. If the
+cluster has no leader, the output shows the last state known to the server that
+responds.
 
-With "service NAME", show the checks of all instances of a service and of the
-nodes they are on; with "node NAME", those of a node and of all services on it;
-the worst first. With -peer, the service is one that another cluster exports to this one;
-its instances have one check each, without a reason.
+Use "service NAME" to list the checks for all instances of a service and the
+nodes they run on. Use "node NAME" to list the checks for a node and all of its
+services. Use -peer for a service imported from a cluster peer; each imported
+instance has a single check and no failure reason.
 
-The reason is the part of a check's output that explains the failure; -o wide shows the
-whole output. Only a terminal shortens the reason, to its width.
+The reason is the part of the check output that explains the failure. In a
+terminal, it is truncated to fit the window. Use -o wide to see the full output.
 
-Exit codes: 0 nothing is critical; 16 a check is critical or, for the cluster, a
-member has failed or there is no leader; 13 the service or node does not exist;
-3 unknown: nothing visible is critical, but the data is filtered by ACLs, stale or out
-of sync. A verdict needs node:read and service:read for everything that it covers.
-Warnings and maintenance are shown, but exit 0; checks that fail on a node in maintenance
-count as maintenance. With --watch, changes of checks are
-shown at once, those of the leader and the members within 2 s.`,
+With --watch, check changes appear immediately, and leader and member changes
+appear within 2 seconds.
+
+Exit codes:
+   0  nothing is critical (warnings and maintenance mode do not count)
+   3  unknown: nothing visible is critical, but the data is filtered by ACLs,
+      stale or out of sync
+  13  the service or node was not found
+  16  a check is critical or, in the cluster view, a member has failed or there
+      is no leader
+
+Failing checks on a node in maintenance mode count as maintenance. A complete
+result requires node:read and service:read on all nodes and services involved.`,
 		Example: `ctl health
 ctl health -o wide
 ctl health -o json
@@ -67,13 +74,13 @@ ctl health node n2`,
 			o.errOut = f.Streams.Err
 			switch {
 			case o.peer != "" && (len(args) == 0 || args[0] != "service"):
-				return cli.Usagef(cmd, "-peer requires service NAME: other clusters share only services")
+				return cli.Usagef(cmd, "-peer requires \"service NAME\": cluster peers share only services")
 			case len(args) == 0:
 				return o.runClusterSummary(cmd.Context())
 			case args[0] != "service" && args[0] != "node":
-				return cli.Usagef(cmd, "unknown object %q: use service NAME or node NAME", args[0])
+				return cli.Usagef(cmd, "unknown argument %q: expected \"service NAME\" or \"node NAME\"", args[0])
 			case len(args) != 2 || args[1] == "":
-				return cli.Usagef(cmd, "exactly one %s name is required, %d were given", args[0], len(args)-1)
+				return cli.Usagef(cmd, "expected exactly one %s name, got %d", args[0], len(args)-1)
 			case args[0] == "service":
 				return o.showServiceOrNodeChecks(cmd.Context(), clusterhealth.Scope{Service: args[1]}, fetchServiceChecks)
 			default:
@@ -93,7 +100,7 @@ ctl health node n2`,
 			}
 		},
 	}
-	cmd.Flags().StringVar(&o.peer, "peer", "", "the service of the other cluster `NAME`")
+	cmd.Flags().StringVar(&o.peer, "peer", "", "`NAME` of the cluster peer that exports the service")
 	o.out = f.Output(cmd)
 	o.conn = f.ConnectServer(cmd)
 	o.conn.CompleteFlag(cmd, "peer", agentconn.PeeringNames)
@@ -173,9 +180,10 @@ func fetchServiceChecks(client *api.Client, name string, q *api.QueryOptions) (a
 	case err != nil:
 		return nil, nil, cli.Failf("Error reading the health of service %q: %w", name, err)
 	case len(instances) == 0 && q.WaitIndex == 0 && q.Peer != "":
-		return nil, nil, cli.FailKindf(failure.NotFound, "The cluster %q exports no service %q. `ctl services list -peer %s` lists its services.", q.Peer, name, q.Peer)
+		return nil, nil, cli.FailKindf(failure.NotFound, "Peer %q does not export service %q. Run `ctl services list -peer "+
+			"%s` to list its services.", q.Peer, name, q.Peer)
 	case len(instances) == 0 && q.WaitIndex == 0:
-		return nil, nil, cli.FailKindf(failure.NotFound, "Service %q does not exist. `ctl services list` lists all services.", name)
+		return nil, nil, cli.FailKindf(failure.NotFound, "Service %q not found. Run `ctl services list` to list all services.", name)
 	}
 	var checks api.HealthChecks
 	seen := map[string]bool{} // a node's checks occur once for each of its instances
@@ -196,7 +204,7 @@ func fetchNodeChecks(client *api.Client, name string, q *api.QueryOptions) (api.
 		// A node may have no checks: only the catalog shows whether it exists.
 		var node *api.CatalogNode
 		if node, _, err = client.Catalog().Node(name, q); err == nil && node == nil {
-			return nil, nil, cli.FailKindf(failure.NotFound, "Node %q does not exist. `ctl catalog nodes` lists all nodes.", name)
+			return nil, nil, cli.FailKindf(failure.NotFound, "Node %q not found. Run `ctl catalog nodes` to list all nodes.", name)
 		}
 	}
 	if err != nil {
@@ -263,7 +271,7 @@ func stateTone(state string) iostreams.Tone {
 }
 
 var checkView = cli.View[evaluatedCheck]{
-	Empty: "There are no checks.",
+	Empty: "No health checks found.",
 	Name:  evaluatedCheck.key,
 	Columns: []cli.Column[evaluatedCheck]{
 		{Name: "State", Value: func(c evaluatedCheck) string { return c.state }, Tone: func(c evaluatedCheck) iostreams.Tone { return stateTone(c.state) }},

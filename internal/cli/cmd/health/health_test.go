@@ -96,7 +96,7 @@ func TestSummary(t *testing.T) {
 		},
 		{
 			Name: "no leader: the data of the server", Args: "health", Code: 16, Responses: stale,
-			Out: "Leader     none: nothing can be written, and what follows may be old\nServers    1 alive\nClients    0 alive\nServices   0\nChecks     1: 1 unknown\n\nUnknown: the data is stale: the cluster has no leader.\n",
+			Out: "Leader     none (writes are unavailable, and the data below may be stale)\nServers    1 alive\nClients    0 alive\nServices   0\nChecks     1: 1 unknown\n\nUnknown: data is stale because the cluster has no leader.\n",
 		},
 		{
 			Name: "JSON", Args: "health -o json", Responses: clusterResponses("10.0.0.9:8300", `[]`, "", `{}`),
@@ -139,7 +139,7 @@ func TestSummary(t *testing.T) {
 			Name: "checks that cannot be read", Args: "health", Code: 12, Err: "Error reading checks: ",
 			Responses: responses{leaderURL: {Body: `"10.0.0.1:8300"`}, membersURL: {Body: `[]`}, anyURL: {Status: 403, Body: "Permission denied"}},
 		},
-		{Name: "unknown command", Args: "health web", Code: 1, Err: `unknown object "web": use service NAME or node NAME`},
+		{Name: "unknown command", Args: "health web", Code: 1, Err: `unknown argument "web": expected "service NAME" or "node NAME"`},
 	})
 }
 
@@ -175,7 +175,7 @@ func TestService(t *testing.T) {
 				url:                          {Body: `[{"Checks":[` + node + `]}]`},
 				"GET /v1/health/connect/web": {Body: `[{"Service":{"Kind":"connect-proxy"},"Checks":[` + off + `]}]`},
 			},
-			Err: "Warning: 1 of 1 sidecar proxies failing, see `ctl why web`.\n",
+			Err: "Warning: 1 of 1 sidecar proxies are failing; run `ctl why web` for details.\n",
 		},
 		{
 			Name: "hidden data that the verdict does not need", Args: "health service -o name web", Out: "c1/serfHealth\n",
@@ -183,7 +183,7 @@ func TestService(t *testing.T) {
 		},
 		{
 			Name: "no such service", Args: "health service web", Code: 13, Responses: responses{url: {Body: `[]`}},
-			Err: "Service \"web\" does not exist. `ctl services list` lists all services.\n",
+			Err: "Service \"web\" not found. Run `ctl services list` to list all services.\n",
 		},
 		{
 			Name: "a service of another cluster", Args: "health service -peer west -o name web", Code: 16, Responses: responses{url + "?peer=west": {Body: body}},
@@ -196,10 +196,10 @@ func TestService(t *testing.T) {
 		{
 			Name: "a service that another cluster does not export", Args: "health service -peer west web", Code: 13,
 			Responses: responses{url + "?peer=west": {Body: `[]`}},
-			Err:       "The cluster \"west\" exports no service \"web\". `ctl services list -peer west` lists its services.\n",
+			Err:       "Peer \"west\" does not export service \"web\". Run `ctl services list -peer west` to list its services.\n",
 		},
-		{Name: "a node of another cluster", Args: "health node -peer west c1", Code: 1, Err: "-peer requires service NAME: other clusters share only services\n"},
-		{Name: "no name", Args: "health service", Code: 1, Err: "exactly one service name is required, 0 were given\n"},
+		{Name: "a node of another cluster", Args: "health node -peer west c1", Code: 1, Err: "-peer requires \"service NAME\": cluster peers share only services\n"},
+		{Name: "no name", Args: "health service", Code: 1, Err: "expected exactly one service name, got 0\n"},
 	}))
 }
 
@@ -213,12 +213,12 @@ func TestNode(t *testing.T) {
 				"maintenance  c1    api      _service_maintenance:api  new release\n",
 		},
 		{
-			Name: "a node without checks", Args: "health node c1", Out: "There are no checks.\n",
+			Name: "a node without checks", Args: "health node c1", Out: "No health checks found.\n",
 			Responses: responses{url: {Body: `[]`}, catalog: {Body: `{"Node":{"Node":"c1"},"Services":{}}`}},
 		},
 		{
 			Name: "no such node", Args: "health node c1", Code: 13, Responses: responses{url: {Body: `[]`}, catalog: {Body: `null`}},
-			Err: "Node \"c1\" does not exist. `ctl catalog nodes` lists all nodes.\n",
+			Err: "Node \"c1\" not found. Run `ctl catalog nodes` to list all nodes.\n",
 		},
 	}))
 }
@@ -293,7 +293,7 @@ func TestWatchReportsLeaderLoss(t *testing.T) {
 	if len(lines) != 4 || got.Code != 16 ||
 		lines[0] != `{"Event":"current","Index":7,"Key":"","Row":{"Healthy":true,"Status":"OK","Leader":"10.0.0.1:8300","LeaderName":"s1",`+servers+","+counts+"}}" ||
 		!strings.HasPrefix(lines[1], `{"Event":"current","Index":7,"Key":"c1/http","Row":{"Node":"c1"`) ||
-		lines[2] != `{"Event":"changed","Index":7,"Key":"","Row":{"Healthy":false,"Status":"CRITICAL","Unknown":["the data is stale: the cluster has no leader"],"Leader":"","LeaderName":"",`+servers+","+counts+"}}" {
+		lines[2] != `{"Event":"changed","Index":7,"Key":"","Row":{"Healthy":false,"Status":"CRITICAL","Unknown":["data is stale because the cluster has no leader"],"Leader":"","LeaderName":"",`+servers+","+counts+"}}" {
 		t.Errorf("%+v", got)
 	}
 }

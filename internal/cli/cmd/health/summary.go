@@ -236,7 +236,7 @@ func worstCheckState(checks []evaluatedCheck) string {
 func (s *summary) writeText(w io.Writer, out *cli.Output) error {
 	switch {
 	case s.Leader == "":
-		fmt.Fprintf(w, "%-10s none: nothing can be written, and what follows may be old\n", "Leader")
+		fmt.Fprintf(w, "%-10s none (writes are unavailable, and the data below may be stale)\n", "Leader")
 	case s.LeaderName == "":
 		fmt.Fprintf(w, "%-10s %s\n", "Leader", s.Leader)
 	default:

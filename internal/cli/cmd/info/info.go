@@ -22,11 +22,11 @@ func NewCommand(f *cli.Factory) *cobra.Command {
 	)
 	cmd := &cobra.Command{
 		Use:   "info [options]",
-		Short: "Show the agent's version, role and internal counters",
-		Long: `Show the agent's version, role, leader, Raft and gossip numbers.
+		Short: "Show the agent's version, role and statistics",
+		Long: `Show the agent's version, role and leader, along with Raft and gossip statistics.
 
-The value of "acl" is enabled, disabled, or permissive between "ctl acl init" and
-"ctl acl enforce".`,
+The "acl" field is enabled, disabled or permissive. It is permissive after
+"ctl acl init" until you run "ctl acl enforce".`,
 		Example: `ctl info
 ctl info -format json`,
 		Args: cli.NoArguments,

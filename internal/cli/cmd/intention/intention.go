@@ -22,7 +22,7 @@ import (
 
 // NewCommand returns `ctl intention`.
 func NewCommand(f *cli.Factory) *cobra.Command {
-	return cli.Group("intention", "Decide which services may call which others",
+	return cli.Group("intention", "Allow or deny traffic between services",
 		`ctl intention create web db
 ctl intention create -deny '*' db
 ctl intention check web db`,
@@ -71,7 +71,7 @@ func noMatchExitErrorf(format string, args ...any) error {
 func newListCommand(f *cli.Factory) *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "list [options]", Short: "List all intentions", Args: cli.NoArguments,
-		Long:    "List all intentions, in the order of their precedence. The exit code is 2 if there are none.",
+		Long:    "List all intentions in order of precedence. The exit code is 2 if there are\nnone.",
 		Example: "ctl intention list",
 	}
 	out, conn := f.Output(cmd), f.ConnectServer(cmd)
@@ -98,12 +98,13 @@ func newListCommand(f *cli.Factory) *cobra.Command {
 
 func newMatchCommand(f *cli.Factory) *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "match [options] SERVICE", Short: "List the intentions that may apply to a service",
-		Long:    `List the intentions for calls to a service, or with -source for calls from it. The first one that fits a call decides.`,
+		Use: "match [options] SERVICE", Short: "List the intentions that match a service",
+		Long: `List the intentions that match traffic to a service or, with -source, traffic
+from it. The first intention that matches a connection takes effect.`,
 		Example: "ctl intention match db\nctl intention match -source web",
 	}
-	source := cmd.Flags().Bool("source", false, "match calls from the service")
-	destination := cmd.Flags().Bool("destination", false, "match calls to the service, which is the default")
+	source := cmd.Flags().Bool("source", false, "match intentions with the service as the source")
+	destination := cmd.Flags().Bool("destination", false, "match intentions with the service as the destination (default)")
 	out, conn := f.Output(cmd), f.ConnectServer(cmd)
 	watch := f.Watch(cmd, out, conn)
 	cmd.ValidArgsFunction = conn.Complete(agentconn.ServiceNames, 1)
@@ -151,17 +152,19 @@ type checkResult struct {
 
 func newCheckCommand(f *cli.Factory) *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "check [options] SRC DST", Short: "Show whether a service may call another, and why",
-		Long: `Show whether the service SRC may connect to DST, and which intention decides. The exit code is
-0 if it may, 1 if not, and 2 after an error.
+		Use: "check [options] SRC DST", Short: "Check whether one service can connect to another",
+		Long: `Check whether service SRC is allowed to connect to DST, and show the intention
+that applies. The exit code is 0 if the connection is allowed, 1 if it is
+denied, and 2 on error.
 
-An intention with permissions decides about each HTTP request, so it denies the connection
-as such. With -path, the command checks a request.`,
+An intention with L7 permissions is evaluated per HTTP request, so a
+connection-level check reports it as denied. Use -path to check a specific
+request.`,
 		Example: "ctl intention check web db\nctl intention check -path /admin -method POST web api",
 	}
-	path := cmd.Flags().String("path", "", "`PATH` of an HTTP request")
-	method := cmd.Flags().String("method", "GET", "`METHOD` of the request")
-	headers := cmd.Flags().StringArray("header", nil, "header of the request, as `'NAME: VALUE'`; may be repeated")
+	path := cmd.Flags().String("path", "", "check an HTTP request for this `PATH`")
+	method := cmd.Flags().String("method", "GET", "HTTP `METHOD` of the request")
+	headers := cmd.Flags().StringArray("header", nil, "request header, as `'NAME: VALUE'`; can be repeated")
 	out, conn := f.Output(cmd), f.ConnectServer(cmd)
 	cmd.ValidArgsFunction = conn.Complete(agentconn.ServiceNames, 2)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
@@ -170,7 +173,7 @@ as such. With -path, the command checks a request.`,
 		}
 		isHTTPRequest := cmd.Flags().Changed("path")
 		if !isHTTPRequest && (cmd.Flags().Changed("method") || len(*headers) > 0) {
-			return cli.Usagef(cmd, "-method and -header describe a request, which needs -path")
+			return cli.Usagef(cmd, "-method and -header require -path")
 		}
 		if _, err := conn.Client(); err != nil {
 			return err
@@ -184,7 +187,7 @@ as such. With -path, the command checks a request.`,
 			return noMatchExitErrorf("Error checking the connection: %w", err)
 		}
 		if isHTTPRequest && result.Reason == "" {
-			return noMatchExitErrorf("Error checking the connection: this agent knows no requests, only connections. Leave out -path")
+			return noMatchExitErrorf("Error checking the connection: this agent cannot check HTTP requests; omit -path")
 		}
 		if err := showIntentionDecision(out, result, isHTTPRequest); err != nil || result.Allowed {
 			return err
@@ -206,9 +209,9 @@ func (e checkResult) displayReason() string {
 	case e.Reason == "" || e.Intention != nil:
 		return e.Reason
 	case e.Allowed:
-		return "No intention matches: the default allows calls"
+		return "No intention matches: traffic is allowed by default"
 	default:
-		return "No intention matches: the default denies calls"
+		return "No intention matches: traffic is denied by default"
 	}
 }
 
@@ -229,16 +232,16 @@ func showIntentionDecision(out *cli.Output, result checkResult, isHTTPRequest bo
 		}
 		switch {
 		case result.Problem != "":
-			fmt.Fprintf(w, "The request is refused: %s\n", result.Problem)
+			fmt.Fprintf(w, "The request is rejected: %s\n", result.Problem)
 		case result.Permission > 0:
-			fmt.Fprintf(w, "Permission %d decides\n", result.Permission)
+			fmt.Fprintf(w, "Matched permission %d\n", result.Permission)
 		case result.Intention == nil || len(result.Intention.Permissions) == 0:
 		case !isHTTPRequest:
-			fmt.Fprintln(w, "Its permissions decide about each HTTP request: -path checks one")
+			fmt.Fprintln(w, "This intention's permissions are evaluated per HTTP request; use -path to check a request")
 		case result.Allowed:
-			fmt.Fprintln(w, "No permission matches: the default decides (allow)")
+			fmt.Fprintln(w, "No permission matches: the request is allowed by default")
 		default:
-			fmt.Fprintln(w, "No permission matches: the default decides (deny)")
+			fmt.Fprintln(w, "No permission matches: the request is denied by default")
 		}
 		return nil
 	})
@@ -260,7 +263,7 @@ func findIntention(cmd *cobra.Command, conn *cli.Conn, args []string) (*api.Inte
 		found, _, err = client.Connect().IntentionGet(args[0], conn.QueryOptions(cmd.Context())) //nolint:staticcheck // old scripts have IDs
 	}
 	if err == nil && found == nil {
-		err = fmt.Errorf("Intention %s not found; ctl intention list shows all", strings.Join(args, " => ")) //nolint:staticcheck // Consul's text
+		err = fmt.Errorf("Intention %s not found; run `ctl intention list` to see all intentions", strings.Join(args, " => ")) //nolint:staticcheck // Consul's text
 	}
 	if err != nil {
 		return nil, cli.Failf("Error: %w", err)
@@ -353,20 +356,20 @@ func newCreateCommand(f *cli.Factory) *cobra.Command {
 	c := &createOptions{f: f}
 	cmd := &cobra.Command{
 		Use: "create [options] SRC DST | -file FILE...", Short: "Create intentions",
-		Long: `Create an intention for calls from the service SRC to DST; '*' stands for all services. It allows
-them, unless -deny is given.
+		Long: `Create an intention that allows traffic from service SRC to DST, or denies it if
+you pass -deny. Use '*' to match all services.
 
-With -file, the arguments are files with an intention each, as JSON; - is standard input. Files
-can contain permissions for HTTP requests.`,
+With -file, each argument is a JSON file that contains one intention, or - for
+stdin. Intentions in files can include L7 permissions for HTTP requests.`,
 		Example: "ctl intention create web db\nctl intention create -deny '*' db\nctl intention create -file web-db.json",
 	}
 	flags := cmd.Flags()
-	flags.BoolVar(&c.allow, "allow", false, "allow the calls, which is the default")
-	flags.BoolVar(&c.deny, "deny", false, "deny the calls")
+	flags.BoolVar(&c.allow, "allow", false, "allow the traffic (default)")
+	flags.BoolVar(&c.deny, "deny", false, "deny the traffic")
 	flags.BoolVar(&c.replace, "replace", false, "replace an existing intention")
 	flags.BoolVar(&c.files, "file", false, "read the intentions from files")
-	flags.StringVar(&c.description, "description", "", "`TEXT` for lists")
-	flags.StringToStringVar(&c.meta, "meta", nil, "`KEY=VALUE` to store with the intention, which then has an ID; may be repeated")
+	flags.StringVar(&c.description, "description", "", "`DESCRIPTION` of the intention")
+	flags.StringToStringVar(&c.meta, "meta", nil, "metadata as `KEY=VALUE`; an intention with metadata is assigned an ID; can be repeated")
 	c.conn = f.ConnectServer(cmd)
 	cmd.ValidArgsFunction = c.conn.Complete(agentconn.ServiceNames, 2)
 	cmd.RunE = c.runCreate
@@ -428,14 +431,14 @@ func (c *createOptions) parseIntentions(cmd *cobra.Command, args []string) (list
 		}
 		i := &api.Intention{}
 		if err := json.Unmarshal(text, i); err != nil {
-			return nil, cli.Failf("%s does not contain an intention as JSON: %w", name, err)
+			return nil, cli.Failf("%s is not a valid JSON intention: %w", name, err)
 		}
 		var entry struct{ Kind string }
 		if err := json.Unmarshal(text, &entry); err == nil && entry.Kind != "" {
-			return nil, cli.Failf("%s contains a configuration entry (%s), not an intention: ctl config write %s writes it", name, entry.Kind, strings.TrimPrefix(name, "@"))
+			return nil, cli.Failf("%s contains a config entry (%s), not an intention; run `ctl config write %s` instead", name, entry.Kind, strings.TrimPrefix(name, "@"))
 		}
 		if i.SourceName == "" || i.DestinationName == "" {
-			return nil, cli.Failf("%s has no SourceName or no DestinationName", name)
+			return nil, cli.Failf("%s is missing SourceName or DestinationName", name)
 		}
 		if len(i.Permissions) == 0 {
 			i.Action = cmp.Or(i.Action, action)
@@ -451,7 +454,7 @@ func (c *createOptions) saveIntention(cmd *cobra.Command, connect *api.Connect, 
 		return err
 	}
 	if old != nil && !c.replace {
-		return fmt.Errorf("there is already one for %s; -replace replaces it", sourceAndDestination(i))
+		return fmt.Errorf("an intention for %s already exists; use -replace to overwrite it", sourceAndDestination(i))
 	}
 	if len(i.Meta) == 0 {
 		_, err = connect.IntentionUpsert(i, c.conn.WriteOptions(cmd.Context()))

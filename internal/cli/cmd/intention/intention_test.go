@@ -45,30 +45,30 @@ func TestCommands(t *testing.T) {
 			Out: "Allowed\nMatched one\n"},
 		{Name: "check a call that the default allows", Args: "intention check web db", Responses: map[string]clitest.Response{
 			check + "source=web": {Body: `{"Allowed":true,"Reason":"Default behavior configured by ACLs"}`},
-		}, Out: "Allowed\nNo intention matches: the default allows calls\n"},
+		}, Out: "Allowed\nNo intention matches: traffic is allowed by default\n"},
 		{Name: "check a call that the default denies", Args: "intention check web db", Responses: map[string]clitest.Response{
 			check + "source=web": {Body: `{"Allowed":false,"Reason":"Default behavior configured by ACLs"}`},
-		}, Out: "Denied\nNo intention matches: the default denies calls\n", Code: 1},
+		}, Out: "Denied\nNo intention matches: traffic is denied by default\n", Code: 1},
 		{Name: "check a request that no permission matches", Args: "intention check -path /x web db", Responses: map[string]clitest.Response{
 			check + "method=GET&path=%2Fx&source=web": {Body: `{"Allowed":true,"Reason":"Matched one","Intention":` + l7 + `}`},
-		}, Out: "Allowed\nMatched one\nNo permission matches: the default decides (allow)\n"},
+		}, Out: "Allowed\nMatched one\nNo permission matches: the request is allowed by default\n"},
 		{Name: "check with an agent of Consul", Args: "intention check web db", Responses: map[string]clitest.Response{check + "source=web": {Body: `{"Allowed":false}`}},
 			Out: "Denied\n", Code: 1},
 		{Name: "check a connection that permissions decide about", Args: "intention check web db", Responses: map[string]clitest.Response{
 			check + "source=web": {Body: `{"Allowed":false,"Reason":"Matched one","Intention":` + l7 + `}`},
-		}, Out: "Denied\nMatched one\nIts permissions decide about each HTTP request: -path checks one\n", Code: 1},
+		}, Out: "Denied\nMatched one\nThis intention's permissions are evaluated per HTTP request; use -path to check a request\n", Code: 1},
 		{Name: "check a request", Args: "intention check -path /x -header A:b web db", Responses: map[string]clitest.Response{
 			check + "header=A%3Ab&method=GET&path=%2Fx&source=web": {Body: `{"Allowed":false,"Reason":"Matched one","Intention":` + l7 + `,"Permission":2}`},
-		}, Out: "Denied\nMatched one\nPermission 2 decides\n", Code: 1},
+		}, Out: "Denied\nMatched one\nMatched permission 2\n", Code: 1},
 		{Name: "check a request with an agent of Consul", Args: "intention check -path /x web db", Responses: map[string]clitest.Response{
 			check + "method=GET&path=%2Fx&source=web": {Body: `{"Allowed":true}`},
-		}, Err: "Error checking the connection: this agent knows no requests", Code: 2},
+		}, Err: "Error checking the connection: this agent cannot check HTTP requests", Code: 2},
 		{Name: "check that fails", Args: "intention check web db", Responses: map[string]clitest.Response{check + "source=web": {Status: 500, Body: "No cluster leader"}},
 			Err: "Error checking the connection: ", Code: 2},
 		{Name: "create", Args: "intention create web db", Responses: map[string]clitest.Response{"GET " + exact: none, "PUT " + exact: {Body: "true"}},
 			Out: "Created: web => db (allow)\n", WantRequests: []string{"GET " + exact, "PUT " + exact}},
 		{Name: "create one that exists", Args: "intention create -deny web db", Responses: map[string]clitest.Response{"GET " + exact: {Body: allow}},
-			Err: `Error creating intention "web => db (deny)": there is already one`, Code: 1},
+			Err: `Error creating intention "web => db (deny)": an intention for web => db already exists`, Code: 1},
 		{Name: "replace", Args: "intention create -deny -replace web db", Responses: map[string]clitest.Response{"GET " + exact: {Body: allow}, "PUT " + exact: {Body: "true"}},
 			Out: "Created: web => db (deny)\n"},
 		{Name: "create one with metadata", Args: "intention create -meta a=b web db", Responses: map[string]clitest.Response{
@@ -76,10 +76,10 @@ func TestCommands(t *testing.T) {
 		}, Out: "Created: web => db (allow)\n"},
 		{Name: "create from a file", Args: "intention create -file " + file, Responses: map[string]clitest.Response{"GET " + exact: none, "PUT " + exact: {Body: "true"}},
 			Out: "Created: web => db (2 permissions)\n"},
-		{Name: "create from a file without an intention", Args: "intention create -file -", In: "{}", Err: "- has no SourceName", Code: 1},
+		{Name: "create from a file without an intention", Args: "intention create -file -", In: "{}", Err: "- is missing SourceName", Code: 1},
 		{Name: "create from a configuration entry", Args: "intention create -file -", Code: 1,
 			In:  `{"Kind":"service-intentions","Name":"db","Sources":[{"Name":"web","Action":"allow"}]}`,
-			Err: "- contains a configuration entry (service-intentions), not an intention: ctl config write - writes it\n"},
+			Err: "- contains a config entry (service-intentions), not an intention; run `ctl config write -` instead\n"},
 		{Name: "delete", Args: "intention delete web db", Responses: map[string]clitest.Response{"GET " + exact: {Body: allow}, "DELETE /v1/connect/intentions/exact?destination=default%2Fdb&source=default%2Fweb": {Body: "true"}, "DELETE " + exact: {Body: "true"}},
 			Out: "Intention deleted.\n"},
 	})

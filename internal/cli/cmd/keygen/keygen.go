@@ -17,9 +17,9 @@ const KeyBytes = 32
 func NewCommand(f *cli.Factory) *cobra.Command {
 	return &cobra.Command{
 		Use:   "keygen",
-		Short: "Generate a key for gossip encryption",
-		Long: `Generate a random key for gossip encryption, to be set as "encrypt" in the
-configuration of every agent. The key is printed and not stored.`,
+		Short: "Generate a gossip encryption key",
+		Long: `Generate a random gossip encryption key. Set it as "encrypt" in every agent's
+configuration. The key is only printed, not stored.`,
 		Example: `ctl keygen
 ctl agent -encrypt "$(ctl keygen)" -config-dir /etc/ctl.d`,
 		Args: cli.NoArguments,

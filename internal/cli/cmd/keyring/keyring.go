@@ -39,18 +39,20 @@ func NewCommand(f *cli.Factory) *cobra.Command {
 	)
 	cmd := &cobra.Command{
 		Use:   "keyring [options] [COMMAND]",
-		Short: "Manage the keys that encrypt gossip",
-		Long: `Manage the keys that encrypt gossip, on all members of the cluster. A key is
-rotated in three steps: install a new one, use it, remove the old one. A key is used
-only if all members have it, and removed only if no member needs it any more. The
-options do the same as the commands of the same name. KEY may be @FILE, or - for
-standard input, which keeps the key out of the process list.`,
+		Short: "Manage gossip encryption keys",
+		Long: `Manage the gossip encryption keys on all cluster members. To rotate a key,
+install the new key, make it the primary key with "use", then remove the old
+key. A key can become primary only when all members have it, and can be removed
+only when no member needs it.
+
+The flags are equivalent to the subcommands of the same name. To keep KEY out of
+the process list, pass it as @FILE, or as - for stdin.`,
 		Example: `ctl keyring -list
 ctl keygen | ctl keyring -install -
 ctl keyring -remove pUqJrVyVRj5jsiYEkM/tFQYfWyJIv4s3XkvMwy7Cu5s=`,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if len(args) > 0 {
-				return cli.Usagef(cmd, "Unknown command %q for %q: install, use, list or remove.", args[0], cmd.CommandPath())
+				return cli.Usagef(cmd, "Unknown command %q for %q; expected install, use, list or remove.", args[0], cmd.CommandPath())
 			}
 			var actions []func() error
 			for _, a := range []struct {
@@ -68,16 +70,16 @@ ctl keyring -remove pUqJrVyVRj5jsiYEkM/tFQYfWyJIv4s3XkvMwy7Cu5s=`,
 				}
 			}
 			if len(actions) != 1 {
-				return cli.Usagef(cmd, "Give exactly one of -list, -list-primary, -install, -use and -remove, or one of the commands.")
+				return cli.Usagef(cmd, "specify a subcommand, or exactly one of -list, -list-primary, -install, -use or -remove")
 			}
 			return actions[0]()
 		},
 	}
 	flags := cmd.Flags()
-	flags.BoolVar(&list, "list", false, "list all keys in use")
-	flags.BoolVar(&primary, "list-primary", false, "list only the keys that members encrypt with")
+	flags.BoolVar(&list, "list", false, "list all installed keys")
+	flags.BoolVar(&primary, "list-primary", false, "list only the primary keys")
 	flags.StringVar(&install, "install", "", "install a new `KEY`")
-	flags.StringVar(&use, "use", "", "encrypt with an installed `KEY`")
+	flags.StringVar(&use, "use", "", "make an installed `KEY` the primary key")
 	flags.StringVar(&remove, "remove", "", "remove a `KEY` that is no longer in use")
 	c.addSharedFlags(cmd, true)
 	c.change = f.Change(cmd, c.conn)
@@ -86,9 +88,10 @@ ctl keyring -remove pUqJrVyVRj5jsiYEkM/tFQYfWyJIv4s3XkvMwy7Cu5s=`,
 }
 
 func (c *keyringOptions) addSharedFlags(cmd *cobra.Command, canList bool) {
-	cmd.Flags().IntVar(&c.relayFactor, "relay-factor", 0, "have members also relay their answers through `N` others, 0 to 5, in case packets are lost")
+	cmd.Flags().IntVar(&c.relayFactor, "relay-factor", 0, "also relay each response through `N` other members (0 to 5) to "+
+		"tolerate packet loss")
 	if canList {
-		cmd.Flags().BoolVar(&c.localOnly, "local-only", false, "list the keys of the LAN pool only")
+		cmd.Flags().BoolVar(&c.localOnly, "local-only", false, "list only the keys in the LAN pool")
 	}
 	c.conn = c.f.Connect(cmd)
 }
@@ -102,23 +105,26 @@ type rotationStep struct {
 
 var (
 	installStep = rotationStep{
-		name: "install", short: "Install a new key without using it yet",
-		long:    "Install a key on every member, for decryption. Members keep encrypting with the\ncurrent key until \"ctl keyring use\" selects the new one.",
-		example: "ctl keygen | tee new.key | ctl keyring install -\nctl keyring install @new.key", progress: "==> Installing new gossip encryption key...", action: "install a gossip key on all members",
+		name: "install", short: "Install a new gossip encryption key",
+		long: `Install a key on every member. Members can decrypt with the new key immediately,
+but keep encrypting with the current primary key until you run "ctl keyring
+use".`,
+		example: "ctl keygen | tee new.key | ctl keyring install -\nctl keyring install @new.key", progress: "==> Installing new gossip encryption key...", action: "install a gossip encryption key on all members",
 		run: (*api.Operator).KeyringInstall,
 	}
 	useStep = rotationStep{
-		name: "use", short: "Make an installed key the one that members encrypt with",
-		long:    "Make every member encrypt with an installed key. If a member lacks the key, nothing\nis changed and these members are listed.",
-		example: "ctl keyring use pUqJrVyVRj5jsiYEkM/tFQYfWyJIv4s3XkvMwy7Cu5s=", progress: "==> Changing primary gossip encryption key...", action: "make all members encrypt with another gossip key",
+		name: "use", short: "Change the primary gossip encryption key",
+		long: "Make an installed key the primary key, which members use to encrypt gossip. If\n" +
+			"any members do not have the key, the command lists them and changes nothing.",
+		example: "ctl keyring use pUqJrVyVRj5jsiYEkM/tFQYfWyJIv4s3XkvMwy7Cu5s=", progress: "==> Changing primary gossip encryption key...", action: "change the primary gossip encryption key on all members",
 		run: (*api.Operator).KeyringUse,
 	}
 	removeStep = rotationStep{
 		name: "remove", short: "Remove a key that is no longer in use",
-		long: `Remove a key from every member. If a member still encrypts with it, or does not
-answer and may need it when it returns, nothing is changed and these members are
-listed.`,
-		example: "ctl keyring remove pUqJrVyVRj5jsiYEkM/tFQYfWyJIv4s3XkvMwy7Cu5s=", progress: "==> Removing gossip encryption key...", action: "remove a gossip key from all members",
+		long: `Remove a key from every member. If any members still use it as their primary
+key, or are unreachable and might need it when they return, the command lists
+them and changes nothing.`,
+		example: "ctl keyring remove pUqJrVyVRj5jsiYEkM/tFQYfWyJIv4s3XkvMwy7Cu5s=", progress: "==> Removing gossip encryption key...", action: "remove a gossip encryption key from all members",
 		run: (*api.Operator).KeyringRemove,
 	}
 )
@@ -132,7 +138,7 @@ func newRotationStepCommand(f *cli.Factory, s rotationStep) *cobra.Command {
 		Example: s.example,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if len(args) != 1 {
-				return cli.Usagef(cmd, "One key must be specified (got %d).", len(args))
+				return cli.Usagef(cmd, "expected exactly one key (got %d)", len(args))
 			}
 			return c.runRotationStep(cmd, s, args[0])
 		},
@@ -150,15 +156,16 @@ func newListCommand(f *cli.Factory) *cobra.Command {
 	)
 	cmd := &cobra.Command{
 		Use:   "list [options]",
-		Short: "List the keys, and how many members have them",
-		Long:  "List the keys of both gossip pools, and how many of their members have each. Failed\nmembers are not counted; their keys are not known.",
+		Short: "List the installed gossip encryption keys",
+		Long: "List the keys in the LAN and WAN gossip pools, and how many members have each\n" +
+			"key. Failed members are not counted because their keys are unknown.",
 		Example: `ctl keyring list
 ctl keyring list -primary
 ctl keyring list -o json`,
 		Args: cli.NoArguments,
 		RunE: func(cmd *cobra.Command, _ []string) error { return c.runList(cmd, out, primary) },
 	}
-	cmd.Flags().BoolVar(&primary, "primary", false, "only the keys that members encrypt with")
+	cmd.Flags().BoolVar(&primary, "primary", false, "list only the primary keys")
 	out = f.Output(cmd)
 	c.addSharedFlags(cmd, true)
 	return cmd
@@ -166,7 +173,7 @@ ctl keyring list -o json`,
 
 func (c *keyringOptions) validateRelayFactor(cmd *cobra.Command) error {
 	if c.relayFactor < 0 || c.relayFactor > maxRelayFactor {
-		return cli.Usagef(cmd, "-relay-factor %d is not from 0 to %d.", c.relayFactor, maxRelayFactor)
+		return cli.Usagef(cmd, "invalid -relay-factor %d: must be between 0 and %d", c.relayFactor, maxRelayFactor)
 	}
 	return nil
 }
@@ -176,7 +183,7 @@ func (c *keyringOptions) runRotationStep(cmd *cobra.Command, s rotationStep, key
 		return err
 	}
 	if c.localOnly {
-		return cli.Usagef(cmd, "-local-only is for listing keys: a change must reach all members.")
+		return cli.Usagef(cmd, "-local-only can be used only when listing keys; changes must reach all members")
 	}
 	data, err := c.f.ReadData(key)
 	if err != nil {

@@ -54,9 +54,9 @@ func TestChange(t *testing.T) {
 			{Name: c.name + " by command", Args: "keyring " + c.name + " key", Responses: a, Out: c.text, WantRequests: []string{c.method + " " + url}},
 			{Name: c.name + " with relays", Args: "keyring " + c.name + " -relay-factor 3 key", Responses: a, Out: c.text, WantRequests: []string{c.method + " " + url + "?relay-factor=3"}},
 			{Name: c.name + " refused", Args: "keyring " + c.name + " key", Responses: rejected, Code: 1, Out: c.text, Err: "error: Unexpected response code: 500 (the key is not removed: db3)\n"},
-			{Name: c.name + " without a key", Args: "keyring " + c.name, Code: 1, Err: "One key must be specified (got 0).\n"},
-			{Name: c.name + " of the LAN only", Args: "keyring -local-only -" + c.name + "=key", Code: 1, Err: "-local-only is for listing keys"},
-			{Name: c.name + " with too many relays", Args: "keyring " + c.name + " -relay-factor 6 key", Code: 1, Err: "-relay-factor 6 is not from 0 to 5.\n"},
+			{Name: c.name + " without a key", Args: "keyring " + c.name, Code: 1, Err: "expected exactly one key (got 0)\n"},
+			{Name: c.name + " of the LAN only", Args: "keyring -local-only -" + c.name + "=key", Code: 1, Err: "-local-only can be used only when listing keys"},
+			{Name: c.name + " with too many relays", Args: "keyring " + c.name + " -relay-factor 6 key", Code: 1, Err: "invalid -relay-factor 6: must be between 0 and 5\n"},
 		})
 		t.Run(c.name+" sends the key", func(t *testing.T) {
 			for _, arg := range []string{"key", "-"} {
@@ -78,10 +78,10 @@ func TestChange(t *testing.T) {
 }
 
 func TestRequiresExactlyOneAction(t *testing.T) {
-	const one = "Give exactly one of -list, -list-primary, -install, -use and -remove, or one of the commands.\n"
+	const one = "specify a subcommand, or exactly one of -list, -list-primary, -install, -use or -remove\n"
 	clitest.Check(t, NewCommand, []clitest.Case{
 		{Name: "nothing", Args: "keyring", Code: 1, Err: one},
 		{Name: "two options", Args: "keyring -list -install=key", Code: 1, Err: one},
-		{Name: "an unknown command", Args: "keyring lst", Code: 1, Err: "Unknown command \"lst\" for \"ctl keyring\": install, use, list or remove.\n"},
+		{Name: "an unknown command", Args: "keyring lst", Code: 1, Err: "Unknown command \"lst\" for \"ctl keyring\"; expected install, use, list or remove.\n"},
 	})
 }

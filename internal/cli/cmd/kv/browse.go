@@ -42,9 +42,9 @@ func newLsCommand(f *cli.Factory) *cobra.Command {
 		Use:        "ls [options] [PATH]",
 		SuggestFor: []string{"list"},
 		Short:      "List one level of keys",
-		Long: `List one level of keys below PATH, as if keys were files; names that have keys below
-them end with a slash. With -l, also show the number of keys and bytes and the
-highest index of each, which reads all values. -o name prints full key names.`,
+		Long: `List the keys directly under PATH, like files in a directory. Names that contain
+further keys end with a slash. Use -l to add the key count, size and highest
+index for each name; this reads all values. Use -o name to print full key names.`,
 		Example: `ctl kv ls
 ctl kv ls config
 ctl kv ls -l config`,
@@ -56,7 +56,7 @@ ctl kv ls -l config`,
 			return o.runLs(cmd.Context(), dirPrefix(path))
 		},
 	}
-	cmd.Flags().BoolVarP(&o.long, "long", "l", false, "show numbers of keys and bytes, and the highest index")
+	cmd.Flags().BoolVarP(&o.long, "long", "l", false, "show the key count, size and highest index")
 	o.out = f.Output(cmd)
 	o.progress = f.Progress(cmd)
 	o.conn = f.ConnectServer(cmd)
@@ -133,7 +133,7 @@ func (o *lsOptions) printDirEntries(ctx context.Context, prefix string, view cli
 }
 
 func noKeysUnderPrefixError(prefix string) error {
-	return cli.FailKindf(failure.NotFound, "No keys exist below %s. `ctl kv get -keys %s` lists keys that begin with this prefix.",
+	return cli.FailKindf(failure.NotFound, "No keys found under %s. Run `ctl kv get -keys %s` to list the keys that start with this prefix.",
 		prefix, strings.TrimSuffix(prefix, separator))
 }
 
@@ -189,8 +189,9 @@ func newTreeCommand(f *cli.Factory) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "tree [options] [PATH]",
 		Short: "Show keys as a tree",
-		Long: `Draw the keys below PATH as a tree, with their number. -depth limits the levels
-shown; keys below are only counted. Values are not read.`,
+		Long: `Show the keys under PATH as a tree, followed by the total key count. Use -depth
+to limit the number of levels; deeper keys are counted but not listed. Values
+are not read.`,
 		Example: `ctl kv tree
 ctl kv tree -depth 1
 ctl kv tree config`,
@@ -200,12 +201,12 @@ ctl kv tree config`,
 				return err
 			}
 			if o.depth < 0 {
-				return cli.Usagef(cmd, "-depth %d is negative; 0 shows all levels", o.depth)
+				return cli.Usagef(cmd, "-depth %d is negative; use 0 to show all levels", o.depth)
 			}
 			return o.runTree(cmd.Context(), dirPrefix(path))
 		},
 	}
-	cmd.Flags().IntVar(&o.depth, "depth", 0, "show only `N` levels; 0 is all")
+	cmd.Flags().IntVar(&o.depth, "depth", 0, "show at most `N` levels; 0 shows all")
 	o.out = f.Output(cmd)
 	o.conn = f.ConnectServer(cmd)
 	o.watch = f.Watch(cmd, o.out, o.conn)

@@ -28,9 +28,9 @@ func newCpCommand(f *cli.Factory) *cobra.Command {
 	return configureCopyCommand(f, &copyOptions{}, &cobra.Command{
 		Use:        "cp [options] FROM TO",
 		SuggestFor: []string{"copy"},
-		Short:      "Copy a key, or all below a prefix",
-		Long: `Copy a key with its flags. With --recurse, all keys that begin with the prefix
-FROM, which is replaced by TO.` + copyHelpSuffix,
+		Short:      "Copy a key or all keys under a prefix",
+		Long: `Copy a key, including its flags. With --recurse, copy every key that starts with
+FROM, replacing that prefix with TO.` + copyHelpSuffix,
 		Example: `ctl kv cp config/limit config/limit.old
 ctl kv cp -recurse config/ backup/
 ctl kv cp -recurse -dry-run config/ backup/`,
@@ -41,9 +41,10 @@ func newMvCommand(f *cli.Factory) *cobra.Command {
 	return configureCopyCommand(f, &copyOptions{move: true}, &cobra.Command{
 		Use:        "mv [options] FROM TO",
 		SuggestFor: []string{"rename", "move"},
-		Short:      "Rename a key, or all below a prefix",
-		Long: `Rename a key. With --recurse, all keys that begin with the prefix FROM, which is
-replaced by TO. Each key is copied, then deleted if it has not been changed since.` + copyHelpSuffix,
+		Short:      "Rename a key or all keys under a prefix",
+		Long: `Rename a key. With --recurse, rename every key that starts with FROM, replacing
+that prefix with TO. Each key is copied, and the original is then deleted unless
+it was modified in the meantime.` + copyHelpSuffix,
 		Example: `ctl kv mv config/limit config/max
 ctl kv mv -recurse config/ settings/
 ctl kv mv -recurse -dry-run config/ settings/`,
@@ -52,20 +53,20 @@ ctl kv mv -recurse -dry-run config/ settings/`,
 
 const copyHelpSuffix = `
 
-All keys are checked before the first write: an existing key with another value is
-overwritten only with --force, which asks for confirmation. Keys are written one by
-one, each only if it has not been changed since the check. If one has, the command
-stops, reports which keys are done and exits 14. Run it again to continue.`
+All keys are checked before anything is written. Overwriting a key that has a
+different value requires --force and a confirmation. Keys are written one at a
+time using check-and-set. If a key is modified concurrently, the command stops,
+reports its progress and exits with code 14. Run it again to resume.`
 
 func configureCopyCommand(f *cli.Factory, o *copyOptions, cmd *cobra.Command) *cobra.Command {
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if len(args) != 2 {
-			return cli.Usagef(cmd, "FROM and TO are required, %d arguments were given", len(args))
+			return cli.Usagef(cmd, "expected FROM and TO, got %d arguments", len(args))
 		}
 		return o.runCopy(cmd, trimLeadingSlash(args[0]), trimLeadingSlash(args[1]))
 	}
-	cmd.Flags().BoolVar(&o.recurse, "recurse", false, "include all keys that begin with FROM")
-	cmd.Flags().BoolVar(&o.force, "force", false, "overwrite keys that have another value")
+	cmd.Flags().BoolVar(&o.recurse, "recurse", false, "include all keys that start with FROM")
+	cmd.Flags().BoolVar(&o.force, "force", false, "overwrite keys that have a different value")
 	o.conn = f.ConnectServer(cmd)
 	o.change = f.Change(cmd, o.conn)
 	o.change.LimitOutput(cmd)
@@ -94,10 +95,10 @@ const (
 
 var copyStepView = cli.View[*copyStep]{
 	Name:  func(s *copyStep) string { return s.To },
-	Empty: "No changes are needed.",
+	Empty: "No changes needed.",
 	Line: func(w io.Writer, _ int, s *copyStep) {
 		if s.Action == actionNone {
-			fmt.Fprintf(w, "%s is at %s already\n", s.From, s.To)
+			fmt.Fprintf(w, "%s is already copied to %s\n", s.From, s.To)
 			return
 		}
 		fmt.Fprintf(w, "%s %s -> %s\n", s.Action, s.From, s.To)
@@ -114,9 +115,9 @@ func (o *copyOptions) runCopy(cmd *cobra.Command, from, to string) error {
 	case from == to:
 		return cli.Usagef(cmd, "FROM and TO are the same")
 	case !o.recurse && (from == "" || to == ""):
-		return cli.Usagef(cmd, "FROM and TO must not be empty; to copy all keys below a prefix, use -recurse")
+		return cli.Usagef(cmd, "FROM and TO must not be empty; use -recurse to copy all keys under a prefix")
 	case o.recurse && (strings.HasPrefix(from, to) || strings.HasPrefix(to, from)):
-		return cli.Usagef(cmd, "%q and %q overlap: one is a prefix of the other. Use a third prefix as an intermediate step", from, to)
+		return cli.Usagef(cmd, "%q and %q overlap (one is a prefix of the other); use a temporary prefix as an intermediate step", from, to)
 	}
 	client, err := o.conn.Client()
 	if err != nil {
@@ -150,7 +151,8 @@ func (o *copyOptions) runCopy(cmd *cobra.Command, from, to string) error {
 	defer bar.Stop()
 	for i, s := range plan {
 		if err := o.copyOrMoveKey(cmd.Context(), client.KV(), s); err != nil {
-			return fmt.Errorf("%w. Before that, %d of %d keys were processed; the %d after it were not changed. Run the same command again to continue",
+			return fmt.Errorf("%w. %d of %d keys were processed before the error; the remaining %d were not changed. Run the "+
+				"same command again to resume",
 				err, i, len(plan), len(plan)-i-1)
 		}
 		bar.Add(1, 0)
@@ -166,7 +168,7 @@ func (o *copyOptions) printStepResult(s *copyStep) error {
 	case o.move:
 		return o.change.Printf("Moved: %s -> %s", s.From, s.To)
 	case s.Action == actionNone:
-		return o.change.Printf("There already: %s -> %s", s.From, s.To)
+		return o.change.Printf("Already copied: %s -> %s", s.From, s.To)
 	default:
 		return o.change.Printf("Copied: %s -> %s", s.From, s.To)
 	}
@@ -181,9 +183,9 @@ func (o *copyOptions) planSteps(ctx context.Context, kv *api.KV, from, to string
 	if len(sources) == 0 {
 		hint := ""
 		if !o.recurse {
-			hint = childKeysHint(ctx, kv, from, "-recurse includes them.", o.conn.QueryOptions(ctx))
+			hint = childKeysHint(ctx, kv, from, "Use -recurse to include them.", o.conn.QueryOptions(ctx))
 		}
-		return nil, cli.FailKindf(failure.NotFound, "No key %s exists. Nothing was changed.%s", o.describeKeyOrPrefix(from), hint)
+		return nil, cli.FailKindf(failure.NotFound, "No key found %s. Nothing was changed.%s", o.describeKeyOrPrefix(from), hint)
 	}
 	existing, err := o.readPairsFromLeader(ctx, kv, to)
 	if err != nil {
@@ -198,7 +200,7 @@ func (o *copyOptions) planSteps(ctx context.Context, kv *api.KV, from, to string
 	for _, source := range sources {
 		s := &copyStep{From: source.Key, To: to + strings.TrimPrefix(source.Key, from), Action: actionCopy, source: source}
 		if s.To == "" {
-			return nil, cli.Failf("The new name of key %s would be empty. Nothing was changed.", s.From)
+			return nil, cli.Failf("Key %s would have an empty name at the destination. Nothing was changed.", s.From)
 		}
 		if o.move {
 			s.Action = actionMove
@@ -220,18 +222,20 @@ func (o *copyOptions) planSteps(ctx context.Context, kv *api.KV, from, to string
 	}
 	switch {
 	case len(conflicting) > 0 && !o.force:
-		return nil, cli.FailKindf(failure.Conflict, "Already exists with another value: %s. Nothing was changed; -force overwrites.", abbreviateKeyList(conflicting))
+		return nil, cli.FailKindf(failure.Conflict, "Destination already exists with a different value: %s. Nothing was "+
+			"changed. Use -force to overwrite.", abbreviateKeyList(conflicting))
 	case len(locked) > 0 && !o.force:
-		return nil, cli.FailKindf(failure.Conflict, "Locked by a session, which would lose the lock: %s. Nothing was changed; -force moves it anyway.", abbreviateKeyList(locked))
+		return nil, cli.FailKindf(failure.Conflict, "Moving a locked key would release its lock: %s. Nothing was changed. Use "+
+			"-force to move it anyway.", abbreviateKeyList(locked))
 	}
 	return plan, nil
 }
 
 func (o *copyOptions) describeKeyOrPrefix(from string) string {
 	if o.recurse {
-		return "that begins with " + from
+		return "with prefix " + from
 	}
-	return from
+	return "at " + from
 }
 
 // abbreviateKeyList lists at most five keys.
@@ -250,7 +254,7 @@ func (o *copyOptions) readPairsFromLeader(ctx context.Context, kv *api.KV, key s
 	if o.recurse {
 		pairs, _, err := kv.List(key, q)
 		if err != nil {
-			return nil, cli.Failf("Error reading keys that begin with %s: %w. Nothing was changed", key, err)
+			return nil, cli.Failf("Error reading keys with prefix %s: %w. Nothing was changed", key, err)
 		}
 		return pairs, nil
 	}
@@ -274,7 +278,7 @@ func (o *copyOptions) copyOrMoveKey(ctx context.Context, kv *api.KV, s *copyStep
 			return cli.Failf("Error writing key %s: %w", s.To, err)
 		}
 		if !ok {
-			return cli.FailKindf(failure.Conflict, "Key %s was changed in the meantime and not written", s.To)
+			return cli.FailKindf(failure.Conflict, "Key %s was not written because it was modified concurrently", s.To)
 		}
 	}
 	if !o.move {
@@ -285,7 +289,7 @@ func (o *copyOptions) copyOrMoveKey(ctx context.Context, kv *api.KV, s *copyStep
 		return cli.Failf("Error deleting key %s after copying it to %s: %w", s.From, s.To, err)
 	}
 	if !ok {
-		return cli.FailKindf(failure.Conflict, "Key %s was changed in the meantime and not deleted; its copy %s has the old value", s.From, s.To)
+		return cli.FailKindf(failure.Conflict, "Key %s was not deleted because it was modified concurrently; the copy at %s has the old value", s.From, s.To)
 	}
 	return nil
 }

@@ -24,18 +24,18 @@ func newDeleteCommand(f *cli.Factory) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:        "delete [options] KEY or PREFIX",
 		SuggestFor: []string{"rm", "remove"},
-		Short:      "Delete a key, or all below a prefix",
-		Long: `Delete a key. With --recurse, all keys that begin with the prefix. A key that
-does not exist counts as deleted.`,
+		Short:      "Delete a key or all keys under a prefix",
+		Long: `Delete a key. With --recurse, delete every key that starts with the prefix.
+Deleting a key that does not exist is not an error.`,
 		Example: `ctl kv delete config/limit
 ctl kv delete -recurse config/
 ctl kv delete -cas -modify-index=123 config/limit`,
 		RunE: func(cmd *cobra.Command, args []string) error { return o.runDelete(cmd, args) },
 	}
 	flags := cmd.Flags()
-	flags.BoolVar(&o.cas, "cas", false, "delete only if the key's index is still --modify-index")
-	flags.Uint64Var(&o.modifyIndex, "modify-index", 0, "with --cas, the key's `INDEX`")
-	flags.BoolVar(&o.recurse, "recurse", false, "delete all keys that begin with the prefix")
+	flags.BoolVar(&o.cas, "cas", false, "use check-and-set: only delete if the key's index matches --modify-index")
+	flags.Uint64Var(&o.modifyIndex, "modify-index", 0, "expected `INDEX` of the key, for --cas")
+	flags.BoolVar(&o.recurse, "recurse", false, "delete all keys that start with the prefix")
 	o.conn = f.ConnectServer(cmd)
 	o.change = f.Change(cmd, o.conn)
 	o.progress = f.Progress(cmd)
@@ -54,9 +54,9 @@ func (o *deleteOptions) runDelete(cmd *cobra.Command, args []string) error {
 	case o.cas && o.recurse:
 		return cli.Failf("Error! -cas and -recurse cannot be used together")
 	case o.cas && o.modifyIndex == 0:
-		return cli.Failf("Error! -cas needs -modify-index, greater than 0")
+		return cli.Failf("Error! -cas requires a -modify-index greater than 0")
 	case o.modifyIndex != 0 && !o.cas:
-		return cli.Failf("Error! -modify-index needs -cas")
+		return cli.Failf("Error! -modify-index requires -cas")
 	}
 	client, err := o.conn.Client()
 	if err != nil {
@@ -64,7 +64,7 @@ func (o *deleteOptions) runDelete(cmd *cobra.Command, args []string) error {
 	}
 	action := "delete key " + key
 	if o.recurse {
-		action = fmt.Sprintf("delete all keys that begin with %q", key)
+		action = fmt.Sprintf("delete all keys with prefix %q", key)
 	}
 	if ok, err := o.change.Begin("%s", action); !ok {
 		return err

@@ -32,15 +32,16 @@ func newDiffCommand(f *cli.Factory) *cobra.Command {
 	o := &diffOptions{f: f}
 	cmd := &cobra.Command{
 		Use:   "diff [options] PREFIX [OTHER]",
-		Short: "Compare the keys below two prefixes, or in two clusters",
-		Long: `Compare the values and flags of all keys that begin with PREFIX with those that
-begin with OTHER. With --against-context, compare with the cluster of a context,
-with --against-datacenter with another datacenter; OTHER is then PREFIX unless it
-is given. The output lists keys that exist only in the first (-), only in the second
-(+) or differ (~), without values, which may be secrets; --values shows them, line by
-line.
+		Short: "Compare keys between two prefixes or clusters",
+		Long: `Compare the values and flags of the keys under PREFIX with the keys under OTHER.
+Use --against-context to compare with another cluster, or --against-datacenter
+to compare with another datacenter. In both cases, OTHER defaults to PREFIX.
 
-Exit codes: 0 no difference, 1 a difference, 2 and above a failure.`,
+The output lists keys that exist only on the first side (-), exist only on the
+second side (+), or differ (~). Values are hidden because they may contain
+secrets; use --values to see a line-by-line diff.
+
+Exit codes: 0 if there are no differences, 1 if there are, 2 or higher on error.`,
 		Example: `ctl kv diff config/ backup/
 ctl kv diff -values config/ backup/
 ctl kv diff -against-context staging config/
@@ -49,16 +50,16 @@ ctl kv diff -o jsonl config/ backup/`,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			switch {
 			case len(args) == 0 || len(args) > 2:
-				return cli.Usagef(cmd, "one or two prefixes are required, %d were given; use '' for all keys", len(args))
+				return cli.Usagef(cmd, "expected one or two prefixes, got %d; use '' for all keys", len(args))
 			case len(args) == 1 && o.context == "" && o.dc == "":
-				return cli.Usagef(cmd, "give a second prefix, -against-context or -against-datacenter to compare with")
+				return cli.Usagef(cmd, "nothing to compare with; specify a second prefix, -against-context or -against-datacenter")
 			}
 			return o.runDiff(cmd.Context(), trimLeadingSlash(args[0]), trimLeadingSlash(args[len(args)-1]))
 		},
 	}
-	cmd.Flags().StringVar(&o.context, "against-context", "", "compare with the cluster of the context `NAME`")
-	cmd.Flags().StringVar(&o.dc, "against-datacenter", "", "compare with the datacenter `NAME`, of that cluster or of this one")
-	cmd.Flags().BoolVar(&o.values, "values", false, "show the lines of values that differ; they may be secrets")
+	cmd.Flags().StringVar(&o.context, "against-context", "", "compare with the cluster in context `NAME`")
+	cmd.Flags().StringVar(&o.dc, "against-datacenter", "", "compare with datacenter `NAME`; can be combined with --against-context")
+	cmd.Flags().BoolVar(&o.values, "values", false, "show a line-by-line diff of the values, which may reveal secrets")
 	// This fails only if the flag does not exist.
 	_ = cmd.RegisterFlagCompletionFunc("against-context", f.CompleteContexts(-1))
 	o.out = f.Output(cmd)
@@ -120,7 +121,7 @@ func formatSizeAndFlags(s *valueSummary) string {
 
 var keyDiffView = cli.View[keyDiff]{
 	Name:  func(d keyDiff) string { return d.Key },
-	Empty: "No difference.",
+	Empty: "No differences.",
 	Line: func(w io.Writer, _ int, d keyDiff) {
 		text := formatSizeAndFlags(d.Here) + formatSizeAndFlags(d.There)
 		if d.Here != nil && d.There != nil {
@@ -149,7 +150,7 @@ func writeValueDiff(w io.Writer, d keyDiff) {
 		}
 		values[i] = string(s.Value)
 		if !isText(values[i]) {
-			fmt.Fprintln(w, "    not text; -o json shows it in base64")
+			fmt.Fprintln(w, "    binary value; use -o json to see it in base64")
 			return
 		}
 	}
@@ -209,7 +210,7 @@ func (o *diffOptions) diffPrefixes(ctx context.Context, bar *cli.Bar, prefix str
 		}
 		return nil
 	}); err != nil {
-		return nil, fmt.Errorf("on the other side: %w", err)
+		return nil, fmt.Errorf("read the keys to compare against: %w", err)
 	}
 	for key, left := range unmatched {
 		list = append(list, keyDiff{changeRemoved, key, left, nil})

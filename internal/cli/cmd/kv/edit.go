@@ -32,15 +32,15 @@ func newEditCommand(f *cli.Factory) *cobra.Command {
 	o := &editOptions{f: f}
 	cmd := &cobra.Command{
 		Use:   "edit [options] KEY",
-		Short: "Change a value in an editor",
-		Long: `Open the value of a key in $VISUAL, $EDITOR or vi, and write the edited value if the
-key has not been changed in the meantime. A key that does not exist is created.
-Flags are kept. If the value did not end with a newline, one that the editor adds is
-removed.
+		Short: "Edit a value in your editor",
+		Long: `Open a key's value in $VISUAL, $EDITOR or vi, and save the result unless the key
+was modified in the meantime. The key is created if it does not exist, and its
+flags are preserved. If the editor adds a trailing newline that the value did
+not have, it is removed.
 
-If the key was changed in the meantime (exit code 14) or the write fails, nothing is
-written, both values are shown, and your text is kept in a file that only you can
-read: continue with -draft FILE.`,
+If the key was modified concurrently (exit code 14) or the write fails, nothing
+is written and both values are shown. Your edits are saved in a file that only
+you can read; use -draft FILE to resume.`,
 		Example: `ctl kv edit config/limit
 EDITOR="code --wait" ctl kv edit config/nginx
 ctl kv edit -draft /tmp/ctl-edit-1/limit config/limit`,
@@ -50,7 +50,7 @@ ctl kv edit -draft /tmp/ctl-edit-1/limit config/limit`,
 				return err
 			}
 			if key == "" {
-				return cli.Usagef(cmd, "give the KEY to edit")
+				return cli.Usagef(cmd, "missing KEY argument")
 			}
 			return o.runEdit(cmd.Context(), key)
 		},
@@ -73,7 +73,8 @@ func (o *editOptions) runEdit(ctx context.Context, key string) error {
 	}
 	editor := o.editorCommandLine()
 	if s := o.f.Streams; !s.InTerminal && !s.ErrTerminal && editorNeedsTerminal(editor) {
-		return cli.Failf("The editor %q needs a terminal, and there is none. In a script use `ctl kv put`, or set EDITOR to a program that works without a terminal. Nothing was changed.", editor)
+		return cli.Failf("The editor %q needs a terminal, but none is attached. In scripts, use `ctl kv put` or set EDITOR to "+
+			"a non-interactive command. Nothing was changed.", editor)
 	}
 	pair, err := o.readOrEmptyPair(ctx, client.KV(), key)
 	if err != nil {
@@ -94,14 +95,14 @@ func (o *editOptions) runEdit(ctx context.Context, key string) error {
 	}
 	value, err := o.editFileAndRead(ctx, editor, path)
 	if err != nil {
-		return cli.Failf("%w. Nothing was changed; your text is in %s", err, path)
+		return cli.Failf("%w. Nothing was changed; your draft is saved in %s", err, path)
 	}
 	if !bytes.HasSuffix(pair.Value, []byte("\n")) {
 		value = bytes.TrimSuffix(value, []byte("\n"))
 	}
 	if bytes.Equal(value, pair.Value) && (pair.ModifyIndex > 0 || len(value) == 0) {
 		removeDraftDir(path)
-		return o.change.Printf("Not changed: %s", key)
+		return o.change.Printf("No changes to %s", key)
 	}
 	return o.saveWithCAS(ctx, client.KV(), pair, value, path)
 }
@@ -200,7 +201,7 @@ func (o *editOptions) saveWithCAS(ctx context.Context, kv *api.KV, original *api
 	ok, _, err := kv.CAS(&api.KVPair{Key: original.Key, Flags: original.Flags, Value: value, ModifyIndex: original.ModifyIndex}, o.conn.WriteOptions(ctx))
 	switch {
 	case err != nil:
-		return cli.Failf("Error writing key %s: %w. The draft is in %s", original.Key, err, draftPath)
+		return cli.Failf("Error writing key %s: %w. Your draft is saved in %s", original.Key, err, draftPath)
 	case ok:
 		removeDraftDir(draftPath)
 		return o.change.Printf("Success! Data written to: %s", original.Key)
@@ -213,15 +214,16 @@ func (o *editOptions) saveWithCAS(ctx context.Context, kv *api.KV, original *api
 	if current.ModifyIndex == 0 {
 		stored = []byte("(the key no longer exists)")
 	} else if !utf8.Valid(stored) {
-		stored = fmt.Appendf(nil, "(%d bytes that are not text)", len(stored))
+		stored = fmt.Appendf(nil, "(%d bytes of binary data)", len(stored))
 	}
-	fmt.Fprintf(o.f.Streams.Err, "Stored now (index %d, you began at %d):\n%s\nYour draft:\n%s\n",
+	fmt.Fprintf(o.f.Streams.Err, "Current value (index %d; you started editing at index %d):\n%s\nYour draft:\n%s\n",
 		current.ModifyIndex, original.ModifyIndex, prefixLinesWithBar(stored), prefixLinesWithBar(value))
 	return o.conflictError(original.Key, draftPath)
 }
 
 func (o *editOptions) conflictError(key, draftPath string) error {
-	return cli.FailKindf(failure.Conflict, "Key %s was changed in the meantime. Nothing was written; the draft is in %s. `ctl kv edit -draft %s %s` continues with it",
+	return cli.FailKindf(failure.Conflict, "Key %s was modified while you were editing it. Nothing was written; your draft is "+
+		"saved in %s. To resume, run `ctl kv edit -draft %s %s`",
 		key, draftPath, draftPath, key)
 }
 

@@ -42,7 +42,7 @@ func TestBrowse(t *testing.T) {
 		},
 		{
 			Name: "ls of nothing", Args: "kv ls app", Code: 13, Responses: map[string]clitest.Response{"GET /v1/kv/app/?keys=&limit=10000&separator=%2F": none},
-			Err: "No keys exist below app/. `ctl kv get -keys app` lists keys that begin with this prefix.\n",
+			Err: "No keys found under app/. Run `ctl kv get -keys app` to list the keys that start with this prefix.\n",
 		},
 		{
 			Name: "tree; a prefix may also be a key", Args: "kv tree app", Responses: map[string]clitest.Response{"GET /v1/kv/app/?keys=": names},
@@ -61,7 +61,7 @@ func TestBrowse(t *testing.T) {
 			Out: "app/\n└── \\x1b[2Jü\n\n1 keys\n",
 		},
 		{Name: "tree of no keys at all", Args: "kv tree", Responses: map[string]clitest.Response{"GET /v1/kv/?keys=": none}, Out: "/\n\n0 keys\n"},
-		{Name: "negative depth", Args: "kv tree -depth -1", Code: 1, Err: "-depth -1 is negative; 0 shows all levels\n"},
+		{Name: "negative depth", Args: "kv tree -depth -1", Code: 1, Err: "-depth -1 is negative; use 0 to show all levels\n"},
 	})
 }
 
@@ -81,7 +81,7 @@ func TestDiff(t *testing.T) {
 				"GET /v1/kv/a/?limit=10000&recurse=": listResponse(pairJSON("a/bin", "\x1b[2J", 2), pairJSON("a/gone", "12", 2), pairJSON("a/list", "x\ny\n", 3), pairJSON("a/same", "s", 1)),
 				"GET /v1/kv/b/?limit=10000&recurse=": listResponse(pairJSON("b/bin", "1", 3), pairJSON("b/list", "x\nz\n", 3), pairJSON("b/same", "s", 2)),
 			},
-			Out: "~ bin (4 bytes -> 1 byte)\n    not text; -o json shows it in base64\n" +
+			Out: "~ bin (4 bytes -> 1 byte)\n    binary value; use -o json to see it in base64\n" +
 				"- gone (2 bytes)\n    -12\n~ list (4 bytes -> 4 bytes)\n     x\n    -y\n    +z\n",
 		},
 		{
@@ -89,17 +89,17 @@ func TestDiff(t *testing.T) {
 			Responses: map[string]clitest.Response{"GET /v1/kv/a/g?limit=10000&recurse=": listResponse(pairJSON("a/gone", "12", 2)), "GET /v1/kv/b/n?limit=10000&recurse=": {Status: 404}},
 			Out:       `{"Change":"removed","Key":"one","Here":{"Bytes":2,"Flags":0,"Value":"MTI="},"There":null}` + "\n",
 		},
-		{Name: "none", Args: "kv diff a/ a/", Responses: responses, Out: "No difference.\n"},
+		{Name: "none", Args: "kv diff a/ a/", Responses: responses, Out: "No differences.\n"},
 		{
 			Name: "a line of JSON each", Args: "kv diff -o jsonl a/g b/n", Code: 1,
 			Responses: map[string]clitest.Response{"GET /v1/kv/a/g?limit=10000&recurse=": listResponse(pairJSON("a/gone", "12", 2)), "GET /v1/kv/b/n?limit=10000&recurse=": {Status: 404}},
 			Out:       `{"Change":"removed","Key":"one","Here":{"Bytes":2,"Flags":0},"There":null}` + "\n",
 		},
 		{
-			Name: "a failure is no difference", Args: "kv diff a/ b/", Code: 12, Err: "on the other side: Error querying Consul agent: ",
+			Name: "a failure is no difference", Args: "kv diff a/ b/", Code: 12, Err: "read the keys to compare against: Error querying Consul agent: ",
 			Responses: map[string]clitest.Response{"GET /v1/kv/a/?limit=10000&recurse=": {Status: 404}, "GET /v1/kv/b/?limit=10000&recurse=": {Status: 403, Body: "Permission denied"}},
 		},
-		{Name: "nothing to compare with", Args: "kv diff a/", Code: 2, Err: "give a second prefix, -against-context or -against-datacenter to compare with\n"},
+		{Name: "nothing to compare with", Args: "kv diff a/", Code: 2, Err: "nothing to compare with; specify a second prefix, -against-context or -against-datacenter\n"},
 		{
 			Name: "the same prefix in another datacenter", Args: "kv diff -against-datacenter west a/", Code: 1,
 			Responses: map[string]clitest.Response{
@@ -114,7 +114,7 @@ func TestDiff(t *testing.T) {
 				"GET /v1/kv/a/?dc=east&limit=10000&recurse=": listResponse(pairJSON("a/x", "1", 1)),
 				"GET /v1/kv/b/?dc=west&limit=10000&recurse=": listResponse(pairJSON("b/x", "1", 7)),
 			},
-			Out: "No difference.\n", WantRequests: []string{"GET /v1/kv/a/?dc=east&limit=10000&recurse=", "GET /v1/kv/b/?dc=west&limit=10000&recurse="},
+			Out: "No differences.\n", WantRequests: []string{"GET /v1/kv/a/?dc=east&limit=10000&recurse=", "GET /v1/kv/b/?dc=west&limit=10000&recurse="},
 		},
 		{
 			Name: "a datacenter that is not there is no difference", Args: "kv diff -against-datacenter nowhere a/", Code: 10,
@@ -122,7 +122,7 @@ func TestDiff(t *testing.T) {
 				"GET /v1/kv/a/?limit=10000&recurse=":            {Status: 404},
 				"GET /v1/kv/a/?dc=nowhere&limit=10000&recurse=": {Status: 500, Body: "No path to datacenter"},
 			},
-			Err: "on the other side: Error querying Consul agent: Unexpected response code: 500 (No path to datacenter)\n",
+			Err: "read the keys to compare against: Error querying Consul agent: Unexpected response code: 500 (No path to datacenter)\n",
 		},
 		{Name: "an unknown context", Args: "kv diff -against-context nowhere a/", Code: 2, Err: "-against-context nowhere: "},
 	})
@@ -149,7 +149,7 @@ func TestDiffAgainstContext(t *testing.T) {
 	got = clitest.Do(t, NewCommand, clitest.Run{
 		Args: []string{"kv", "diff", "-against-context", "other", "-against-datacenter", "west", "a/"}, Agent: here, Env: map[string]string{"XDG_CONFIG_HOME": dir},
 	})
-	if got.Code != 0 || got.Out != "No difference.\n" {
+	if got.Code != 0 || got.Out != "No differences.\n" {
 		t.Errorf("in another datacenter of the context: %+v", got)
 	}
 }
@@ -184,7 +184,7 @@ func TestCopy(t *testing.T) {
 		{
 			Name: "another value is there: nothing is written", Args: "kv cp -recurse a/ b/", Code: 14,
 			Responses:    sources(map[string]clitest.Response{"GET /v1/kv/b/?recurse=": listResponse(pairJSON("b/y/z", "other", 8))}),
-			Err:          "Already exists with another value: b/y/z. Nothing was changed; -force overwrites.\n",
+			Err:          "Destination already exists with a different value: b/y/z. Nothing was changed. Use -force to overwrite.\n",
 			WantRequests: []string{"GET /v1/kv/a/?recurse=", "GET /v1/kv/b/?recurse="},
 		},
 		{
@@ -196,7 +196,7 @@ func TestCopy(t *testing.T) {
 			Responses: map[string]clitest.Response{"GET /v1/kv/a": listResponse(pairJSON("a", "1", 5)), "GET /v1/kv/b": listResponse(pairJSON("b", "2", 7)), "PUT /v1/kv/b?cas=7": yes},
 		},
 		{
-			Name: "the same value is there: it goes on behind it", Args: "kv cp -recurse a/ b/", Out: "There already: a/x -> b/x\nCopied: a/y/z -> b/y/z\n",
+			Name: "the same value is there: it goes on behind it", Args: "kv cp -recurse a/ b/", Out: "Already copied: a/x -> b/x\nCopied: a/y/z -> b/y/z\n",
 			Responses: sources(map[string]clitest.Response{"GET /v1/kv/b/?recurse=": listResponse(pairJSON("b/x", "1", 8)), "PUT /v1/kv/b/y/z?cas=0": yes}),
 		},
 		{
@@ -206,31 +206,31 @@ func TestCopy(t *testing.T) {
 		{
 			Name: "a conflict is reported with the completed changes", Args: "kv cp -recurse a/ b/", Code: 14, Out: "Copied: a/x -> b/x\n",
 			Responses: sources(map[string]clitest.Response{"PUT /v1/kv/b/x?cas=0": yes, "PUT /v1/kv/b/y/z?cas=0": no}),
-			Err:       "Key b/y/z was changed in the meantime and not written. Before that, 1 of 2 keys were processed; the 0 after it were not changed.",
+			Err:       "Key b/y/z was not written because it was modified concurrently. 1 of 2 keys were processed before the error; the remaining 0 were not changed.",
 		},
 		{
 			Name: "a source that changed is not deleted", Args: "kv mv a b", Code: 14,
 			Responses: map[string]clitest.Response{"GET /v1/kv/a": listResponse(pairJSON("a", "1", 5)), "GET /v1/kv/b": {Status: 404}, "PUT /v1/kv/b?cas=0": yes, "DELETE /v1/kv/a?cas=5": no},
-			Err:       "Key a was changed in the meantime and not deleted; its copy b has the old value.",
+			Err:       "Key a was not deleted because it was modified concurrently; the copy at b has the old value.",
 		},
 		{
 			Name: "a locked key keeps its session", Args: "kv mv a b", Code: 14,
 			Responses: map[string]clitest.Response{"GET /v1/kv/a": {Body: `[{"Key":"a","Session":"s","ModifyIndex":5}]`}, "GET /v1/kv/b": {Status: 404}},
-			Err:       "Locked by a session, which would lose the lock: a.",
+			Err:       "Moving a locked key would release its lock: a.",
 		},
 		{
 			Name: "no such key", Args: "kv cp a b", Code: 13, Responses: map[string]clitest.Response{"GET /v1/kv/a": {Status: 404}},
-			Err: "No key a exists. Nothing was changed.\n",
+			Err: "No key found at a. Nothing was changed.\n",
 		},
 		{
 			Name: "no such key, but keys below it", Args: "kv mv a b", Code: 13,
 			Responses: map[string]clitest.Response{"GET /v1/kv/a": {Status: 404}, "GET /v1/kv/a/?keys=": {Body: `["a/x","a/y"]`}},
-			Err:       "No key a exists. Nothing was changed.\nKeys below a/: 2. -recurse includes them.\n",
+			Err:       "No key found at a. Nothing was changed.\nKeys under a/: 2. Use -recurse to include them.\n",
 		},
 		{Name: "into itself", Args: "kv mv -recurse a/ a/b/", Code: 1, Err: `"a/" and "a/b/" overlap`},
 		{Name: "the same", Args: "kv cp a /a", Code: 1, Err: "FROM and TO are the same\n"},
-		{Name: "one argument", Args: "kv cp a", Code: 1, Err: "FROM and TO are required, 1 arguments were given\n"},
-		{Name: "a whole prefix by mistake", Args: "kv cp '' b", Code: 1, Err: "FROM and TO must not be empty; to copy all keys below a prefix, use -recurse\n"},
+		{Name: "one argument", Args: "kv cp a", Code: 1, Err: "expected FROM and TO, got 1 arguments\n"},
+		{Name: "a whole prefix by mistake", Args: "kv cp '' b", Code: 1, Err: "FROM and TO must not be empty; use -recurse to copy all keys under a prefix\n"},
 	})
 }
 
@@ -274,7 +274,7 @@ func TestEdit(t *testing.T) {
 		},
 		{
 			name: "nothing changed", editor: `true`, responses: map[string]clitest.Response{get: listResponse(pairJSON("app/a.json", "old", 5))},
-			out: "Not changed: app/a.json\n", wrote: "-",
+			out: "No changes to app/a.json\n", wrote: "-",
 		},
 		{
 			name: "a key that is not there must stay so until it is written", editor: `printf x > "$1"`,
@@ -282,7 +282,7 @@ func TestEdit(t *testing.T) {
 		},
 		{
 			name: "an editor that fails", editor: `echo new > "$1"; exit 3`, responses: map[string]clitest.Response{get: listResponse(pairJSON("app/a.json", "old", 5))},
-			code: 1, err: []string{"exit status 3. Nothing was changed; your text is in "}, wrote: "-",
+			code: 1, err: []string{"exit status 3. Nothing was changed; your draft is saved in "}, wrote: "-",
 		},
 		{
 			name: "the file is the operator's alone and named as the key", editor: `stat -c %a "$1" >> "$1"; basename "$1" >> "$1"`,
@@ -337,12 +337,12 @@ func TestEditConflictKeepsTheDraft(t *testing.T) {
 	if got.Code != 14 {
 		t.Errorf("exit code %d, want 14", got.Code)
 	}
-	for _, text := range []string{"Stored now (index 5, you began at 5):\n  | theirs\n", "Your draft:\n  | mine\n", "Key a was changed in the meantime. Nothing was written;"} {
+	for _, text := range []string{"Current value (index 5; you started editing at index 5):\n  | theirs\n", "Your draft:\n  | mine\n", "Key a was modified while you were editing it. Nothing was written;"} {
 		if !strings.Contains(got.Err, text) {
 			t.Errorf("standard error lacks %q:\n%s", text, got.Err)
 		}
 	}
-	_, rest, _ := strings.Cut(got.Err, "the draft is in ")
+	_, rest, _ := strings.Cut(got.Err, "your draft is saved in ")
 	path, _, _ := strings.Cut(rest, ". `ctl kv edit")
 	info, err := os.Stat(path)
 	if err != nil || info.Mode().Perm() != 0o600 {
@@ -374,7 +374,7 @@ func TestDraftNames(t *testing.T) {
 func TestEditNeedsATerminal(t *testing.T) {
 	for _, editor := range []string{"", "vi", "/usr/bin/nano -w"} {
 		got := clitest.Do(t, NewCommand, clitest.Run{Args: []string{"kv", "edit", "a"}, Env: map[string]string{"EDITOR": editor}})
-		if got.Code != 1 || !strings.Contains(got.Err, "needs a terminal, and there is none") {
+		if got.Code != 1 || !strings.Contains(got.Err, "needs a terminal, but none is attached") {
 			t.Errorf("EDITOR=%q: exit code %d, %q, want 1 and a word about the terminal", editor, got.Code, got.Err)
 		}
 	}
@@ -389,13 +389,13 @@ func TestMirror(t *testing.T) {
 			}},
 			Out: "From  Prefix  Target  Keys  Lag   Error\ndc1   a/      b/      3     none\ndc3   c/      c/      1     1m1s  No path to datacenter\n",
 		},
-		{Name: "no mirrors", Args: "kv mirror", Responses: map[string]clitest.Response{states: {Body: `[]`}}, Out: "No mirrors. kv_mirrors in the configuration of the servers defines them.\n"},
-		{Name: "without a prefix", Args: "kv mirror -from dc2", Code: 1, Err: "-from needs the beginning of the keys to copy, such as config/"},
-		{Name: "without a source", Args: "kv mirror config/", Code: 1, Err: "name the datacenter to copy from with -from"},
+		{Name: "no mirrors", Args: "kv mirror", Responses: map[string]clitest.Response{states: {Body: `[]`}}, Out: "No mirrors. Define them with kv_mirrors in the server configuration.\n"},
+		{Name: "without a prefix", Args: "kv mirror -from dc2", Code: 1, Err: "-from requires a source prefix, such as config/"},
+		{Name: "without a source", Args: "kv mirror config/", Code: 1, Err: "specify the source datacenter with -from"},
 		{
-			Name: "copies below their own source", Args: "kv mirror -from DC1 config/ config/copies/", Code: 1, Err: "Error: DC1 is the datacenter of the copies, too. config/ and config/copies/ overlap",
+			Name: "copies below their own source", Args: "kv mirror -from DC1 config/ config/copies/", Code: 1, Err: "Error: DC1 is both the source and the target datacenter, and the prefixes config/ and config/copies/ overlap",
 			Responses: map[string]clitest.Response{"GET /v1/agent/self": {Body: `{"Config":{"Datacenter":"dc1"}}`}},
 		},
-		{Name: "a source below its copies", Args: "kv mirror -datacenter dc2 -from dc2 config/a/ config/", Code: 1, Err: "Error: dc2 is the datacenter of the copies, too. config/a/ and config/ overlap"},
+		{Name: "a source below its copies", Args: "kv mirror -datacenter dc2 -from dc2 config/a/ config/", Code: 1, Err: "Error: dc2 is both the source and the target datacenter, and the prefixes config/a/ and config/ overlap"},
 	})
 }

@@ -36,9 +36,9 @@ func newGetCommand(f *cli.Factory) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:        "get [options] [KEY or PREFIX]",
 		SuggestFor: []string{"read", "cat"},
-		Short:      "Read a key, or all below a prefix",
-		Long: `Read the value of a key, followed by a newline. With --recurse, all keys that
-begin with the prefix, as key:value; with --keys, their names only.`,
+		Short:      "Read a key or all keys under a prefix",
+		Long: `Print the value of a key, followed by a newline. With --recurse, print every key
+that starts with the prefix as key:value. With --keys, print only the key names.`,
 		Example: `ctl kv get config/limit
 ctl kv get -detailed config/limit
 ctl kv get -recurse config/
@@ -49,11 +49,11 @@ ctl kv get -watch -once -timeout 10m config/limit`,
 	}
 	flags := cmd.Flags()
 	flags.BoolVar(&o.base64, "base64", false, "show values in base64")
-	flags.BoolVar(&o.detailed, "detailed", false, "show indexes, flags, session and expiry too")
-	flags.BoolVar(&o.keys, "keys", false, "list key names, not values")
-	flags.BoolVar(&o.recurse, "recurse", false, "read all keys that begin with the prefix")
-	flags.StringVar(&o.separator, "separator", "/", "with --keys, group names up to this `STRING`")
-	flags.Uint64Var(&o.atIndex, "at", 0, "show the value that the key had at this `INDEX`, if it is still kept")
+	flags.BoolVar(&o.detailed, "detailed", false, "include indexes, flags, session and expiration time")
+	flags.BoolVar(&o.keys, "keys", false, "list key names without their values")
+	flags.BoolVar(&o.recurse, "recurse", false, "read all keys that start with the prefix")
+	flags.StringVar(&o.separator, "separator", "/", "with --keys, only list names up to this separator `STRING`")
+	flags.Uint64Var(&o.atIndex, "at", 0, "show the value at this `INDEX`, if it is still in the key's history")
 	o.out = f.Output(cmd)
 	o.conn = f.ConnectServer(cmd)
 	o.watch = f.Watch(cmd, o.out, o.conn)
@@ -77,7 +77,7 @@ func (o *getOptions) runGet(cmd *cobra.Command, args []string) error {
 	ctx := cmd.Context()
 	switch {
 	case o.atIndex != 0 && (o.keys || o.recurse || o.detailed || o.watch.Enabled()):
-		return cli.Failf("Error! -at shows the value of one key; it cannot be used with -keys, -recurse, -detailed and -watch")
+		return cli.Failf("Error! -at reads a single key and cannot be used with -keys, -recurse, -detailed or -watch")
 	case o.atIndex != 0:
 		return o.printHistoricalValue(ctx, key)
 	case o.keys && !o.detailed:
@@ -192,7 +192,8 @@ func (o *getOptions) printSingleKey(ctx context.Context, kv *api.KV, key string)
 		if err != nil || len(entries) > 0 || o.watch.Enabled() { // a watch may wait for the key to be created
 			return entries, meta, err
 		}
-		return nil, nil, cli.FailKindf(failure.NotFound, "Error! No key exists at: %s%s", key, childKeysHint(ctx, kv, key, "`ctl kv get -recurse PREFIX` reads them, `ctl kv ls PREFIX` lists them.", q))
+		return nil, nil, cli.FailKindf(failure.NotFound, "Error! No key exists at: %s%s", key, childKeysHint(ctx, kv, key, "Run `ctl kv get -recurse PREFIX` to read them, or `ctl kv "+
+			"ls PREFIX` to list them.", q))
 	})
 	return err
 }
@@ -205,7 +206,7 @@ func childKeysHint(ctx context.Context, kv *api.KV, key, hint string, q *api.Que
 	if err != nil || len(names) == 0 {
 		return ""
 	}
-	return fmt.Sprintf("\nKeys below %s: %d. ", prefix, len(names)) + strings.ReplaceAll(hint, "PREFIX", prefix)
+	return fmt.Sprintf("\nKeys under %s: %d. ", prefix, len(names)) + strings.ReplaceAll(hint, "PREFIX", prefix)
 }
 
 func entryKey(e *entry) string { return e.Key }

@@ -30,7 +30,8 @@ func fetchKeyVersions(conn *cli.Conn, q *consulapi.QueryOptions, key string, que
 	resp, err := conn.API().Get(q.Context(), kvAPIPath(key), agentconn.ReadOptions(q, query), &versions)
 	if err != nil {
 		if conn.DescribeFailure(err).Kind == failure.NotFound && query.Has("history") {
-			return nil, nil, cli.FailKindf(failure.NotFound, "Error! No version of %s is kept: the key has never existed, was purged, or kv_history_max is 0", key)
+			return nil, nil, cli.FailKindf(failure.NotFound, "Error! No history found for %s: the key never existed, its "+
+				"history was purged, or kv_history_max is 0", key)
 		}
 		return nil, nil, cli.Failf("Error! Failed reading versions of %s: %w", key, err)
 	}
@@ -46,9 +47,9 @@ func newHistoryCommand(f *cli.Factory) *cobra.Command {
 	)
 	cmd := &cobra.Command{
 		Use:   "history [options] KEY",
-		Short: "List the last versions of a key",
-		Long: `List the last versions of a key, the newest first, also after it was deleted. The
-servers keep up to 10 earlier versions (kv_history_max).`,
+		Short: "List recent versions of a key",
+		Long: `List recent versions of a key, newest first, even if the key has been deleted.
+The servers retain up to 10 previous versions (kv_history_max).`,
 		Example: `ctl kv history config/limit
 ctl kv history -diff config/nginx
 ctl kv get -at 4711 config/limit
@@ -78,7 +79,7 @@ ctl kv rollback config/limit 4711`,
 			return err
 		},
 	}
-	cmd.Flags().BoolVar(&diff, "diff", false, "show what each version changed")
+	cmd.Flags().BoolVar(&diff, "diff", false, "show the changes made in each version")
 	out = f.Output(cmd)
 	conn = f.ConnectServer(cmd)
 	watch = f.Watch(cmd, out, conn)
@@ -135,15 +136,15 @@ func newRollbackCommand(f *cli.Factory) *cobra.Command {
 	var change *cli.Change
 	cmd := &cobra.Command{
 		Use:   "rollback [options] KEY [INDEX]",
-		Short: "Write an earlier version of a key again",
-		Long: `Write an earlier version of a key again: the one before the last change, or the one at
-an index that "ctl kv history" shows. It is written only if the key does not change
-meanwhile. A deleted key is created again.`,
+		Short: "Restore a previous version of a key",
+		Long: `Restore the previous version of a key, or the version at an INDEX listed by
+"ctl kv history". The write fails if the key is modified concurrently. A deleted
+key is re-created.`,
 		Example: `ctl kv rollback config/limit
 ctl kv rollback config/limit 4711`,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if len(args) < 1 || len(args) > 2 {
-				return cli.Usagef(cmd, "This command takes a key and an index (got %d arguments)", len(args))
+				return cli.Usagef(cmd, "Expected a key and an optional index (got %d arguments)", len(args))
 			}
 			key := trimLeadingSlash(args[0])
 			client, err := conn.Client()
@@ -158,7 +159,7 @@ ctl kv rollback config/limit 4711`,
 			if err != nil {
 				return err
 			}
-			if ok, err := change.Begin("write the version of index %d to key %s", target.ModifyIndex, key); !ok || err != nil {
+			if ok, err := change.Begin("restore the version at index %d of key %s", target.ModifyIndex, key); !ok || err != nil {
 				return err
 			}
 			pair := &consulapi.KVPair{Key: key, Value: target.Value, Flags: target.Flags}
@@ -170,9 +171,9 @@ ctl kv rollback config/limit 4711`,
 			case err != nil:
 				return cli.Failf("Error! Failed writing data: %w", err)
 			case !done:
-				return cli.FailKindf(failure.Conflict, "Error! %s was changed meanwhile; nothing was written", key)
+				return cli.FailKindf(failure.Conflict, "Error! %s was modified concurrently; nothing was written", key)
 			}
-			return change.Record(key, "Success! %s has the value of index %d again", key, target.ModifyIndex)
+			return change.Record(key, "Success! Rolled back %s to index %d", key, target.ModifyIndex)
 		},
 	}
 	conn = f.ConnectServer(cmd)
@@ -186,10 +187,10 @@ func newPurgeCommand(f *cli.Factory) *cobra.Command {
 	var change *cli.Change
 	cmd := &cobra.Command{
 		Use:   "purge [options] KEY",
-		Short: "Delete the earlier versions of a key",
-		Long: `Delete the earlier versions of a key, for example after a secret was written to it by
-mistake. The current value stays: overwrite or delete the key first. Snapshots that were
-saved before still contain the versions.`,
+		Short: "Delete a key's version history",
+		Long: `Delete the previous versions of a key, for example after writing a secret to it
+by mistake. The current value is not affected, so overwrite or delete the key
+first. Existing snapshots still contain the old versions.`,
 		Example: `ctl kv delete config/password
 ctl kv purge config/password`,
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -203,14 +204,14 @@ ctl kv purge config/password`,
 			if _, err := conn.Client(); err != nil {
 				return err
 			}
-			if ok, err := change.Begin("delete the earlier versions of key %s", key); !ok {
+			if ok, err := change.Begin("delete the previous versions of key %s", key); !ok {
 				return err
 			}
 			n, err := conn.API().PurgeKeyHistory(cmd.Context(), key)
 			if err != nil {
-				return cli.Failf("Error! Did not delete the earlier versions of %s: %w", key, err)
+				return cli.Failf("Error! Did not delete the previous versions of %s: %w", key, err)
 			}
-			return change.Record(key, "Success! Earlier versions of %s deleted: %d", key, n)
+			return change.Record(key, "Success! Previous versions of %s deleted: %d", key, n)
 		},
 	}
 	conn = f.ConnectServer(cmd)
@@ -227,11 +228,11 @@ func selectRollbackVersion(versions []keyVersion, indexArgs []string) (*keyVersi
 				return &versions[i], nil
 			}
 		}
-		return nil, cli.FailKindf(failure.NotFound, "Error! There is no earlier version")
+		return nil, cli.FailKindf(failure.NotFound, "Error! No previous version found")
 	}
 	index, err := strconv.ParseUint(indexArgs[0], 10, 64)
 	if err != nil {
-		return nil, cli.Failf("Error! %q is not an index; ctl kv history shows them", indexArgs[0])
+		return nil, cli.Failf("Error! Invalid index %q; run `ctl kv history` to list the available versions", indexArgs[0])
 	}
 	for i := range versions {
 		if versions[i].ModifyIndex > index {
@@ -242,5 +243,5 @@ func selectRollbackVersion(versions []keyVersion, indexArgs []string) (*keyVersi
 		}
 		return &versions[i], nil
 	}
-	return nil, cli.FailKindf(failure.NotFound, "Error! No version at index %d is kept; ctl kv history shows those that are", index)
+	return nil, cli.FailKindf(failure.NotFound, "Error! No version found at index %d; run `ctl kv history` to list the available versions", index)
 }

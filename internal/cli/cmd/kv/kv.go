@@ -14,13 +14,13 @@ import (
 
 // NewCommand returns `ctl kv` with its subcommands.
 func NewCommand(f *cli.Factory) *cobra.Command {
-	cmd := cli.Group("kv", "Read and write keys", `ctl kv put config/limit 10
+	cmd := cli.Group("kv", "Read and write data in the KV store", `ctl kv put config/limit 10
 ctl kv get config/limit
 ctl kv get -recurse config/
 ctl kv delete -recurse config/`,
 		newGetCommand(f), newPutCommand(f), newDeleteCommand(f), newExportCommand(f), newImportCommand(f),
 		newLsCommand(f), newTreeCommand(f), newEditCommand(f), newDiffCommand(f), newCpCommand(f), newMvCommand(f), newMirrorCommand(f), newHistoryCommand(f), newRollbackCommand(f), newPurgeCommand(f))
-	cmd.Long = "Read and write the key/value store."
+	cmd.Long = "Read and write data in the key/value (KV) store."
 	return cmd
 }
 

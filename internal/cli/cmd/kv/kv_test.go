@@ -103,7 +103,7 @@ Session          -
 		{
 			Name: "a prefix", Args: "kv get p", Code: 1,
 			Responses: responses{"GET /v1/kv/p": {Status: 404}, "GET /v1/kv/p/?keys=": {Body: `["p/a","p/c/d"]`}},
-			Err:       "Error! No key exists at: p\nKeys below p/: 2. `ctl kv get -recurse p/` reads them, `ctl kv ls p/` lists them.\n",
+			Err:       "Error! No key exists at: p\nKeys under p/: 2. Run `ctl kv get -recurse p/` to read them, or `ctl kv ls p/` to list them.\n",
 		},
 		{Name: "missing key", Args: "kv get foo", Code: 1, Responses: responses{"GET /v1/kv/foo": {Status: 404}}, Err: "Error! No key exists at: foo\n"},
 		{Name: "no key", Args: "kv get", Code: 1, Err: "Error! Missing KEY argument\n"},
@@ -132,10 +132,10 @@ func TestPut(t *testing.T) {
 		{Name: "release", Args: "kv put -release -session s k v", Responses: responses{"PUT /v1/kv/k?release=s": ok}, Out: "Success! Lock released on: k\n"},
 		{Name: "release lost", Args: "kv put -release -session s k v", Code: 1, Responses: responses{"PUT /v1/kv/k?release=s": rejected}, Err: "Error! Did not release lock\n"},
 		{Name: "acquire without session", Args: "kv put -acquire k v", Code: 1, Err: "Error! Missing -session (required with -acquire and -release)\n", WantRequests: nil},
-		{Name: "session alone", Args: "kv put -session s k v", Code: 1, Err: "Error! -session needs -acquire or -release\n"},
-		{Name: "acquire and release", Args: "kv put -acquire -release -session s k v", Code: 1, Err: "Error! Only one of"},
-		{Name: "cas and acquire", Args: "kv put -cas -acquire -session s k v", Code: 1, Err: "Error! Only one of"},
-		{Name: "index without cas", Args: "kv put -modify-index=3 k v", Code: 1, Err: "Error! -modify-index needs -cas\n"},
+		{Name: "session alone", Args: "kv put -session s k v", Code: 1, Err: "Error! -session requires -acquire or -release\n"},
+		{Name: "acquire and release", Args: "kv put -acquire -release -session s k v", Code: 1, Err: "Error! -cas, -acquire and -release are mutually exclusive"},
+		{Name: "cas and acquire", Args: "kv put -cas -acquire -session s k v", Code: 1, Err: "Error! -cas, -acquire and -release are mutually exclusive"},
+		{Name: "index without cas", Args: "kv put -modify-index=3 k v", Code: 1, Err: "Error! -modify-index requires -cas\n"},
 		{Name: "index that is no number", Args: "kv put -cas -modify-index=x k v", Code: 1, Err: "invalid argument \"x\" for \"--modify-index\" flag"},
 		{Name: "negative flags", Args: "kv put -flags -1 k v", Code: 1, Err: "invalid argument \"-1\" for \"--flags\" flag"},
 		{Name: "no key", Args: "kv put", Code: 1, Err: "Error! Missing KEY argument\n"},
@@ -200,7 +200,7 @@ func TestNothingIsWrittenOnBadInput(t *testing.T) {
 			"import whose last value is broken", []string{"kv", "import", `[{"key":"a","value":"MQ=="},{"key":"b","value":"?"}]`},
 			"Error! Failed decoding value for key b: illegal base64 data at input byte 0; nothing was written\n",
 		},
-		{"import of an entry without a key", []string{"kv", "import", `[{"value":"MQ=="}]`}, "Error! Entry 1 has no key; nothing was written\n"},
+		{"import of an entry without a key", []string{"kv", "import", `[{"value":"MQ=="}]`}, "Error! Entry 1 is missing a key; nothing was written\n"},
 		{"import without data", []string{"kv", "import"}, "Error! Missing DATA argument\n"},
 		{"import with too much", []string{"kv", "import", "a", "b"}, "Too many arguments (expected 1, got 2)\n"},
 	} {
@@ -230,8 +230,8 @@ func TestDelete(t *testing.T) {
 			Name: "cas lost", Args: "kv delete -cas -modify-index 5 k", Code: 1,
 			Responses: responses{"DELETE /v1/kv/k?cas=5": {Body: "false"}}, Err: "Error! Did not delete key k: CAS failed\n",
 		},
-		{Name: "cas without index", Args: "kv delete -cas k", Code: 1, Err: "Error! -cas needs -modify-index"},
-		{Name: "index without cas", Args: "kv delete -modify-index 5 k", Code: 1, Err: "Error! -modify-index needs -cas"},
+		{Name: "cas without index", Args: "kv delete -cas k", Code: 1, Err: "Error! -cas requires a -modify-index"},
+		{Name: "index without cas", Args: "kv delete -modify-index 5 k", Code: 1, Err: "Error! -modify-index requires -cas"},
 		{Name: "cas and recurse", Args: "kv delete -cas -modify-index 5 -recurse k", Code: 1, Err: "Error! -cas and -recurse cannot be used together\n"},
 		{Name: "no key", Args: "kv delete", Code: 1, Err: "Error! Missing KEY argument\n"},
 		{
@@ -263,7 +263,7 @@ func TestImportOfManyKeys(t *testing.T) {
 	}
 	first = append(first, all[:10]...)
 	for options, want := range map[string]string{
-		"":         strings.Join(append(first, "and 2 more (-v lists all)\n"), ""),
+		"":         strings.Join(append(first, "and 2 more (use -v to list all)\n"), ""),
 		"-v":       strings.Join(all, ""),
 		"-o=name":  strings.Join(all, ""),
 		"-verbose": strings.Join(all, ""),

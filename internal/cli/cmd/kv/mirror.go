@@ -31,16 +31,17 @@ func newMirrorCommand(f *cli.Factory) *cobra.Command {
 	o := &mirrorOptions{}
 	cmd := &cobra.Command{
 		Use:   "mirror [options] [PREFIX [TARGET]]",
-		Short: "Copy keys of another datacenter, and keep the copies up to date",
-		Long: `Without arguments, show the mirrors that the leader runs (kv_mirrors in the
-configuration of the servers), and how far they lag behind.
+		Short: "Replicate keys from another datacenter",
+		Long: `Without arguments, list the mirrors running on the leader (kv_mirrors in the
+server configuration) and their replication lag.
 
-With -from, run a mirror until the command is interrupted: copy the keys that begin
-with PREFIX from another datacenter to this one, and repeat each change there. TARGET
-replaces PREFIX in the names of the copies. All keys that begin with TARGET belong to
-the mirror: those that the other datacenter does not have are deleted. Other keys are
-never changed. The command can be repeated at any time, and only transfers what
-differs.`,
+With -from, run a mirror until interrupted. The mirror copies the keys under
+PREFIX from another datacenter to this one, then replicates every change. If you
+specify TARGET, it replaces PREFIX in the replicated key names.
+
+The mirror owns every key under TARGET and deletes any that do not exist in the
+source datacenter. Other keys are never changed. You can rerun the command at
+any time; it only transfers the differences.`,
 		Example: `ctl kv mirror
 ctl kv mirror -from dc2 -dry-run config/
 ctl kv mirror -from dc2 -once config/
@@ -50,16 +51,16 @@ ctl kv mirror -from dc2 config/ dc2/config/`,
 			case len(args) == 0 && o.from == "":
 				return o.listMirrors(cmd.Context())
 			case len(args) == 0 || len(args) > 2 || trimLeadingSlash(args[0]) == "":
-				return cli.Usagef(cmd, "-from needs the beginning of the keys to copy, such as config/, and at most one other for the copies")
+				return cli.Usagef(cmd, "-from requires a source prefix, such as config/, and an optional target prefix")
 			case o.from == "":
-				return cli.Usagef(cmd, "name the datacenter to copy from with -from")
+				return cli.Usagef(cmd, "specify the source datacenter with -from")
 			}
 			prefix := trimLeadingSlash(args[0])
 			return o.runMirror(cmd.Context(), kvmirror.Spec{Datacenter: o.from, Prefix: prefix, Target: cmp.Or(trimLeadingSlash(args[len(args)-1]), prefix)})
 		},
 	}
-	cmd.Flags().StringVar(&o.from, "from", "", "copy from the datacenter `NAME`")
-	cmd.Flags().BoolVar(&o.once, "once", false, "copy once and exit")
+	cmd.Flags().StringVar(&o.from, "from", "", "`NAME` of the source datacenter")
+	cmd.Flags().BoolVar(&o.once, "once", false, "sync once and exit")
 	o.conn = f.ConnectServer(cmd)
 	o.conn.CompleteFlag(cmd, "from", agentconn.DatacenterNames)
 	o.change = f.Change(cmd, o.conn)
@@ -76,7 +77,7 @@ func formatMirrorLag(m api.MirrorStatus) string {
 
 var mirrorStatusView = cli.View[api.MirrorStatus]{
 	Name:  func(m api.MirrorStatus) string { return m.TargetPrefix },
-	Empty: "No mirrors. kv_mirrors in the configuration of the servers defines them.",
+	Empty: "No mirrors. Define them with kv_mirrors in the server configuration.",
 	Columns: []cli.Column[api.MirrorStatus]{
 		{Name: "From", Value: func(m api.MirrorStatus) string { return m.Datacenter }},
 		{Name: "Prefix", Value: func(m api.MirrorStatus) string { return m.Prefix }},
@@ -98,7 +99,7 @@ func (o *mirrorOptions) listMirrors(ctx context.Context) error {
 	}
 	list, err := o.conn.API().KVMirrors(ctx, client.Options{})
 	if err != nil {
-		return cli.Failf("Error reading the mirrors: %w", err)
+		return cli.Failf("Error listing mirrors: %w", err)
 	}
 	return cli.Show(o.change.List(), mirrorStatusView, list)
 }
@@ -118,7 +119,7 @@ func (o *mirrorOptions) runMirror(ctx context.Context, spec kvmirror.Spec) error
 		return mirrorError(spec, err)
 	}
 	s, _ := plan.State()
-	action := fmt.Sprintf("write %d keys that begin with %s from those in %s", s.Written, spec.Target, spec.Datacenter)
+	action := fmt.Sprintf("write %d keys under %s from datacenter %s", s.Written, spec.Target, spec.Datacenter)
 	if s.Deleted > 0 {
 		action += fmt.Sprintf(", and delete %d that do not exist there", s.Deleted)
 		o.change.RequireConfirmation()
@@ -151,19 +152,20 @@ func (o *mirrorOptions) checkPrefixOverlap(ctx context.Context, spec kvmirror.Sp
 	if localDC == "" {
 		var self struct{ Config struct{ Datacenter string } }
 		if _, err := o.conn.QueryJSON("/v1/agent/self", o.conn.QueryOptions(ctx), &self); err != nil {
-			return cli.Failf("Error reading the name of this datacenter: %w", err)
+			return cli.Failf("Error reading the local datacenter name: %w", err)
 		}
 		localDC = self.Config.Datacenter
 	}
 	if !strings.EqualFold(localDC, spec.Datacenter) {
 		return nil
 	}
-	return cli.Failf("Error: %s is the datacenter of the copies, too. %s and %s overlap, so the mirror would change its own source; choose another prefix for the copies",
+	return cli.Failf("Error: %s is both the source and the target datacenter, and the prefixes %s and %s overlap, so the "+
+		"mirror would modify its own source; choose a different target prefix",
 		spec.Datacenter, spec.Prefix, spec.Target)
 }
 
 func mirrorError(spec kvmirror.Spec, err error) error {
-	return cli.Failf("Error copying the keys that begin with %s from %s: %w", spec.Prefix, spec.Datacenter, err)
+	return cli.Failf("Error replicating keys with prefix %s from %s: %w", spec.Prefix, spec.Datacenter, err)
 }
 
 func (o *mirrorOptions) printSyncStatus(m *kvmirror.Mirror) error {

@@ -36,9 +36,10 @@ func newPutCommand(f *cli.Factory) *cobra.Command {
 		Use:        "put [options] KEY [DATA]",
 		SuggestFor: []string{"set", "write"},
 		Short:      "Write a key",
-		Long: `Write a value to a key. DATA is the value itself, @FILE for the bytes of a file,
-- for standard input; without DATA the value is empty. Options must stand before KEY:
-everything after it is data, even if it begins with a dash.`,
+		Long: `Write a value to a key. DATA is a literal value, @FILE to read from a file, or -
+to read from stdin. If DATA is omitted, the value is empty. Flags must come
+before KEY: everything after KEY is treated as data, even if it starts with a
+dash.`,
 		Example: `ctl kv put config/limit 10
 ctl kv put config/nginx @nginx.conf
 tar c site | ctl kv put backup/site -
@@ -48,14 +49,14 @@ ctl kv put -cas -modify-index=0 config/once "only if it does not exist"`,
 		RunE: func(cmd *cobra.Command, args []string) error { return o.runPut(cmd, args) },
 	}
 	flags := cmd.Flags()
-	flags.BoolVar(&o.cas, "cas", false, "write only if the key's index is still --modify-index")
-	flags.Uint64Var(&o.modifyIndex, "modify-index", 0, "with --cas, the key's `INDEX`; 0 means that it must not exist")
-	flags.Uint64Var(&o.flags, "flags", 0, "`NUMBER` to store with the key, for your own use")
-	flags.BoolVar(&o.base64, "base64", false, "DATA is base64 and is decoded first")
-	flags.StringVar(&o.session, "session", "", "`ID` of the session, for --acquire and --release")
-	flags.BoolVar(&o.acquire, "acquire", false, "lock the key for the session and write")
-	flags.BoolVar(&o.release, "release", false, "write and unlock the key, if the session holds it")
-	flags.DurationVar(&o.ttl, "ttl", 0, "delete the key after `TIME`, such as 12h, unless it is written again")
+	flags.BoolVar(&o.cas, "cas", false, "use check-and-set: only write if the key's index matches --modify-index")
+	flags.Uint64Var(&o.modifyIndex, "modify-index", 0, "expected `INDEX` of the key, for --cas; 0 means the key must not exist")
+	flags.Uint64Var(&o.flags, "flags", 0, "application-defined `NUMBER` to store with the key")
+	flags.BoolVar(&o.base64, "base64", false, "decode DATA from base64 before writing it")
+	flags.StringVar(&o.session, "session", "", "session `ID` for --acquire and --release")
+	flags.BoolVar(&o.acquire, "acquire", false, "write the key and acquire its lock for the session")
+	flags.BoolVar(&o.release, "release", false, "write the key and release its lock, if the session holds it")
+	flags.DurationVar(&o.ttl, "ttl", 0, "delete the key after this `DURATION`, such as 12h, unless it is rewritten")
 	o.conn = f.ConnectServer(cmd)
 	o.change = f.Change(cmd, o.conn)
 	cmd.ValidArgsFunction = o.conn.Complete(agentconn.KeyNames, 1)
@@ -110,13 +111,13 @@ func (o *putOptions) buildKVPair(cmd *cobra.Command, args []string) (*api.KVPair
 	case (o.acquire || o.release) && o.session == "":
 		return nil, cli.Failf("Error! Missing -session (required with -acquire and -release)")
 	case o.session != "" && !o.acquire && !o.release:
-		return nil, cli.Failf("Error! -session needs -acquire or -release")
+		return nil, cli.Failf("Error! -session requires -acquire or -release")
 	case o.acquire && o.release, o.cas && (o.acquire || o.release):
-		return nil, cli.Failf("Error! Only one of -cas, -acquire and -release may be given")
+		return nil, cli.Failf("Error! -cas, -acquire and -release are mutually exclusive")
 	case o.ttl != 0 && (o.acquire || o.release):
-		return nil, cli.Failf("Error! -ttl cannot be used with -acquire and -release: a lock ends with its session")
+		return nil, cli.Failf("Error! -ttl cannot be used with -acquire or -release; a lock expires with its session")
 	case o.modifyIndex != 0 && !o.cas:
-		return nil, cli.Failf("Error! -modify-index needs -cas")
+		return nil, cli.Failf("Error! -modify-index requires -cas")
 	}
 	value, err := o.f.ReadData(data)
 	if err != nil {

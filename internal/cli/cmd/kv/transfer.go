@@ -28,10 +28,11 @@ func newExportCommand(f *cli.Factory) *cobra.Command {
 	)
 	cmd := &cobra.Command{
 		Use:   "export [options] [PREFIX]",
-		Short: "Write all keys below a prefix as JSON",
-		Long: `Write all keys that begin with the prefix, with flags and values, as JSON that
-"ctl kv import" reads. Without a prefix, all keys. More than 10,000 keys are read in
-parts, one after the other; "ctl snapshot save" copies everything as of one moment.`,
+		Short: "Export the keys under a prefix as JSON",
+		Long: `Export every key that starts with PREFIX, including flags and values, as JSON for
+"ctl kv import". If PREFIX is omitted, all keys are exported. Exports of more
+than 10,000 keys are read page by page; for a consistent point-in-time copy, use
+"ctl snapshot save".`,
 		Example: `ctl kv export > keys.json
 ctl kv export config/ > config.json`,
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -53,7 +54,8 @@ ctl kv export config/ > config.json`,
 				return errors.Join(err, sink.Flush())
 			}
 			if conn.Incomplete() {
-				return errors.Join(cli.Failf("Error! The token may not read all keys below the prefix, so the export is incomplete"), sink.Flush())
+				return errors.Join(cli.Failf("Error! The export is incomplete because the token lacks permission to read some "+
+					"keys under the prefix"), sink.Flush())
 			}
 			return sink.Close()
 		},
@@ -88,16 +90,16 @@ func newImportCommand(f *cli.Factory) *cobra.Command {
 	o := &importOptions{f: f}
 	cmd := &cobra.Command{
 		Use:   "import [options] DATA",
-		Short: "Write the keys of an export",
-		Long: `Write the keys that "ctl kv export" (or Consul's) wrote. DATA is the JSON itself,
-@FILE or - for standard input. All data is checked before the first key is
-written; existing keys are overwritten.`,
+		Short: "Import keys from a JSON export",
+		Long: `Import keys exported by "ctl kv export" or "consul kv export". DATA is literal
+JSON, @FILE to read from a file, or - to read from stdin. All data is validated
+before any key is written. Existing keys are overwritten.`,
 		Example: `ctl kv import @keys.json
 ctl kv export config/ | ctl kv import -http-addr other:8500 -
 ctl kv import -prefix copy/ @keys.json`,
 		RunE: func(cmd *cobra.Command, args []string) error { return o.runImport(cmd, args) },
 	}
-	cmd.Flags().StringVar(&o.prefix, "prefix", "", "`PREFIX` to put before every key; a / between is added if missing")
+	cmd.Flags().StringVar(&o.prefix, "prefix", "", "`PREFIX` to prepend to every key; a trailing / is added if missing")
 	o.conn = f.ConnectServer(cmd)
 	o.change = f.Change(cmd, o.conn)
 	o.change.LimitOutput(cmd)
@@ -162,7 +164,7 @@ func decodeExport(data []byte, prefix string) ([]*api.KVPair, error) {
 		}
 		key := prefix + trimLeadingSlash(e.Key)
 		if key == "" {
-			return nil, cli.Failf("Error! Entry %d has no key; nothing was written", i+1)
+			return nil, cli.Failf("Error! Entry %d is missing a key; nothing was written", i+1)
 		}
 		pairs[i] = &api.KVPair{Key: key, Flags: e.Flags, Value: value}
 	}

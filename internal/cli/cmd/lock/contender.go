@@ -91,7 +91,7 @@ func (c contender) acquireLock(ctx context.Context, tryTimeout time.Duration) er
 			continue
 		}
 		if expired {
-			return fmt.Errorf("it was not free within %s", tryTimeout)
+			return fmt.Errorf("timed out after %s waiting for the lock", tryTimeout)
 		}
 		failingSince, index, wait = time.Time{}, lastIndex, retryInterval
 		if s.isFull() {
@@ -118,7 +118,7 @@ func (c contender) watchForLoss(ctx context.Context, losses chan<- lockLoss) {
 		case s.isFull():
 			l = lockLoss{errors.New("another session holds it"), 0}
 		default:
-			l = lockLoss{errors.New("the session has ended, or the key was deleted"), supervisor.GracePeriod}
+			l = lockLoss{errors.New("the session was invalidated or the key was deleted"), supervisor.GracePeriod}
 		}
 		if l.reason != nil {
 			select {

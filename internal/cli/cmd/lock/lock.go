@@ -48,16 +48,18 @@ func NewCommand(f *cli.Factory) *cobra.Command {
 	o := &lockOptions{f: f}
 	cmd := &cobra.Command{
 		Use:   "lock [options] PREFIX CHILD...",
-		Short: "Run a program while holding a lock",
-		Long: `Wait for the lock below the key PREFIX, run a program, and release the lock when it
-ends. With -n, up to N programs can hold the lock at the same time. Signals are
-forwarded to the program. Its environment contains CONSUL_LOCK_HELD=true.
+		Short: "Run a command while holding a distributed lock",
+		Long: `Acquire the lock under the KV prefix PREFIX, run a command, and release the lock
+when the command exits. With -n, up to N holders can share the lock as a
+semaphore. Signals are forwarded to the child process, which runs with
+CONSUL_LOCK_HELD=true in its environment.
 
-The program and its descendants end before anyone else can get the lock. They get
-SIGTERM 10 s after the session's last successful renewal was sent, and SIGKILL 4 s
-later. If the lock is taken away, and when the program exits, they get SIGTERM at
-once and SIGKILL within 5 s. If this command is killed, they are killed too. Only
-Linux tracks descendants that leave the program's process group.`,
+The child process and its descendants are terminated before anyone else can
+acquire the lock. If the session cannot be renewed, they receive SIGTERM 10s
+after the last successful renewal was sent, and SIGKILL 4s later. If the lock is
+lost or the child process exits, they receive SIGTERM immediately and SIGKILL
+within 5s. They are also killed if ctl itself is killed. Descendants that leave
+the child's process group are only tracked on Linux.`,
 		Example: `ctl lock deploy ./deploy.sh
 ctl lock -try 10s backup ./backup.sh      # give up after 10 s
 ctl lock -n 3 workers ./work.sh           # at most 3 at the same time`,
@@ -65,14 +67,14 @@ ctl lock -n 3 workers ./work.sh           # at most 3 at the same time`,
 	}
 	argv.StopFlagsAtFirstArg(cmd)
 	flags := cmd.Flags()
-	flags.IntVarP(&o.maxHolders, "limit", "n", 1, "`NUMBER` of programs that can hold the lock at the same time")
-	flags.StringVar(&o.name, "name", "", "`NAME` of the session; by default it contains the program")
-	flags.DurationVar(&o.tryTimeout, "try", 0, "give up after `TIME` if the lock is not free; 0 waits forever")
-	flags.DurationVar(&o.timeout, "timeout", 0, "old name of -try")
-	flags.IntVar(&o.retries, "monitor-retry", 3, "ignored `NUMBER`; requests are retried until the session's deadline")
-	flags.BoolVar(&o.childExitCode, "child-exit-code", false, "exit with 2 if the program fails, not with 0")
-	flags.BoolVar(&o.passStdin, "pass-stdin", false, "pass standard input on to the program")
-	flags.BoolVar(&o.shell, "shell", true, "run CHILD with a shell, as one command line")
+	flags.IntVarP(&o.maxHolders, "limit", "n", 1, "maximum `NUMBER` of concurrent lock holders")
+	flags.StringVar(&o.name, "name", "", "session `NAME` (default: generated from the command)")
+	flags.DurationVar(&o.tryTimeout, "try", 0, "maximum `DURATION` to wait for the lock; 0 waits forever")
+	flags.DurationVar(&o.timeout, "timeout", 0, "older alias for -try")
+	flags.IntVar(&o.retries, "monitor-retry", 3, "`NUMBER` of retries (ignored; requests are retried until the session deadline)")
+	flags.BoolVar(&o.childExitCode, "child-exit-code", false, "exit with code 2 instead of 0 if the child process fails")
+	flags.BoolVar(&o.passStdin, "pass-stdin", false, "pass stdin to the child process")
+	flags.BoolVar(&o.shell, "shell", true, "run CHILD as a single command line in a shell")
 	flags.BoolVar(&o.verbose, "verbose", false, "print each step")
 	o.conn = f.ConnectServer(cmd)
 	return cmd
@@ -130,7 +132,7 @@ func (o *lockOptions) runChildUnderLock(ctx context.Context, c contender, args [
 	lost := false
 	err := o.acquireOrInterrupt(ctx, c, signals)
 	if err == nil {
-		o.logVerbose("The lock is held; starting the program")
+		o.logVerbose("Lock acquired; starting the child process")
 		lost, childErr = o.superviseChild(ctx, c, args, signals)
 		o.logVerbose("Releasing the lock")
 	}
@@ -145,7 +147,7 @@ func (o *lockOptions) runChildUnderLock(ctx context.Context, c contender, args [
 	case releaseErr != nil:
 		return cli.Failf("Lock release failed: %w", releaseErr)
 	case lost && (childErr == nil || !o.childExitCode):
-		return cli.Failf("The program may not have finished, because the lock was lost")
+		return cli.Failf("The child process may not have finished because the lock was lost")
 	case childErr == nil:
 		return nil
 	case o.childExitCode:
@@ -218,7 +220,7 @@ func (o *lockOptions) superviseChild(ctx context.Context, c contender, args []st
 		select {
 		case result := <-child.Done:
 			if result.Expired && !lost {
-				fmt.Fprintf(o.f.Streams.Err, "The lock was lost (the session was not renewed for %s); the program was ended\n", termAfter)
+				fmt.Fprintf(o.f.Streams.Err, "The lock was lost (the session was not renewed for %s); the child process was terminated\n", termAfter)
 			}
 			return lost || result.Expired, result.Err
 		case s := <-signals:
@@ -238,7 +240,7 @@ func (o *lockOptions) superviseChild(ctx context.Context, c contender, args []st
 		d.Kill = d.Term.Add(min(l.grace, d.Kill.Sub(d.Term)))
 		child.SetDeadline(d)
 		if !lost {
-			fmt.Fprintf(o.f.Streams.Err, "The lock was lost (%v); ending the program\n", l.reason)
+			fmt.Fprintf(o.f.Streams.Err, "The lock was lost (%v); terminating the child process\n", l.reason)
 		}
 		lost = true
 	}

@@ -180,7 +180,7 @@ func TestAcquire(t *testing.T) {
 		{name: "a free lock", limit: 1, try: 1, writes: taken},
 		{name: "the end of a lock-delay", limit: 1, kv: fakeKV{delay: 3 * s}, took: 3 * s, writes: taken},
 		{name: "an acquisition whose response was lost", limit: 1, kv: fakeKV{pairs: mutexPairs(ownID)}},
-		{name: "a held lock", limit: 1, kv: fakeKV{pairs: mutexPairs(otherID)}, try: 20 * s, took: 20 * s, err: "not free within 20s"},
+		{name: "a held lock", limit: 1, kv: fakeKV{pairs: mutexPairs(otherID)}, try: 20 * s, took: 20 * s, err: "timed out after 20s"},
 		{name: "an election", limit: 1, kv: fakeKV{status: 500, outage: 9 * s}, took: 9 * s, writes: taken},
 		{name: "a long outage", limit: 1, kv: fakeKV{status: 500, outage: time.Hour}, took: outageLimit + retryInterval, err: "500"},
 		{name: "no permission", limit: 1, kv: fakeKV{status: 403, outage: time.Hour}, err: "403"},

@@ -26,7 +26,7 @@ const (
 	renewInterval = 2 * time.Second
 )
 
-var errSessionInvalidated = errors.New("the session has ended")
+var errSessionInvalidated = errors.New("the session was invalidated")
 
 // session is a self-renewing session.
 type session struct {

@@ -47,7 +47,7 @@ func srvTargetFor(e *api.ServiceEntry) dnsTarget {
 // name of a service that is still listed. An error means that the server cannot be queried.
 func (d *drainOptions) waitForDNSRemoval(ctx context.Context, agent *agentconn.Agent, services []dnsService) (stillListedService string, err error) {
 	if agent.DNSPort <= 0 {
-		return "", cli.Failf("agent %s has no DNS server", agent.Node)
+		return "", cli.Failf("DNS is disabled on agent %s", agent.Node)
 	}
 	host := "127.0.0.1"
 	if u, err := url.Parse(agent.Address); err == nil && u.Hostname() != "" {

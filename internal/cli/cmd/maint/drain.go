@@ -38,41 +38,46 @@ func NewDrainCommand(f *cli.Factory) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "drain [options] NODE",
 		Short: "Put any node into maintenance mode and wait for DNS",
-		Long: `Put a node into maintenance mode, from any machine. Show first which services would
-have no healthy instance left, and ask for confirmation. Then wait until the catalog and
-the DNS server of the queried agent no longer return the node's instances. Resolvers that
-cache answers may return them until the TTL has passed.
+		Long: `Put a node into maintenance mode from any host. The command first lists the
+services that would be left without a healthy instance and asks you to confirm.
+It then waits until the node's instances disappear from the catalog and from the
+queried agent's DNS responses. Caching resolvers may keep returning them until
+the TTL expires.
 
-Only the node's own agent can change its maintenance mode. The queried agent passes the
-request on if the node has "remote_acts": true in its configuration. Otherwise the HTTP
-API of the node's agent must be reachable from here. It is expected at the node's
-address, with the port of the queried agent; -addr gives another address. If no agent
-runs on the node, -undo removes the maintenance from the catalog, and the agent ends it
-when it starts again.
+Only the agent on a node can change that node's maintenance mode. If the node
+has "remote_operations": true in its configuration, the queried agent forwards the
+request. Otherwise, the command connects directly to the node's HTTP API, using
+the node's address and the queried agent's port. Use -addr to specify a
+different address.
 
-Exit codes: 13 the node does not exist; 10 its agent cannot be reached; 15 the node is in
-maintenance mode, but was still found after -timeout.`,
+If no agent is running on the node, -undo removes the maintenance check from the
+catalog, and the agent leaves maintenance mode when it restarts.
+
+Exit codes:
+  10  the node's agent is unreachable
+  13  the node was not found
+  15  the node is in maintenance mode, but was still discoverable after -timeout`,
 		Example: `ctl drain n2
 ctl drain -reason "new disk" --yes n2
-ctl drain --dry-run n2          # only show the effect
+ctl drain --dry-run n2          # preview the effect
 ctl drain -undo n2`,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			switch {
 			case len(args) == 1 && args[0] == "":
-				return cli.Usagef(cmd, "the node name is empty")
+				return cli.Usagef(cmd, "the node name must not be empty")
 			case len(args) != 1:
-				return cli.Usagef(cmd, "exactly one node name is required, %d were given", len(args))
+				return cli.Usagef(cmd, "expected exactly one node name, got %d", len(args))
 			case d.undo && d.reason != "":
-				return cli.Usagef(cmd, "-reason cannot be combined with -undo")
+				return cli.Usagef(cmd, "-reason and -undo are mutually exclusive")
 			}
 			return d.runDrain(cmd.Context(), args[0])
 		},
 	}
 	flags := cmd.Flags()
-	flags.BoolVar(&d.undo, "undo", false, "end the maintenance mode")
-	flags.StringVar(&d.reason, "reason", "", "`TEXT` that explains the reason, shown to other operators")
+	flags.BoolVar(&d.undo, "undo", false, "take the node out of maintenance mode")
+	flags.StringVar(&d.reason, "reason", "", "`TEXT` describing the reason for the maintenance, shown to other operators")
 	flags.StringVar(&d.addr, "addr", "", "HTTP `ADDRESS` of the node's agent")
-	flags.DurationVar(&d.timeout, "timeout", defaultDrainTimeout, "`TIME` to wait until the node is no longer found")
+	flags.DurationVar(&d.timeout, "timeout", defaultDrainTimeout, "maximum `DURATION` to wait for the node to disappear from service discovery")
 	d.conn = f.ConnectServer(cmd)
 	d.change = f.Change(cmd, d.conn)
 	cmd.ValidArgsFunction = d.conn.Complete(agentconn.NodeNames, 1)
@@ -98,16 +103,16 @@ func (d *drainOptions) runDrain(ctx context.Context, name string) error {
 		return d.endMaintenanceViaCatalog(ctx, client, node.Node, before, "Node "+name)
 	}
 	if d.undo {
-		if ok, err := d.change.Begin("end the maintenance of node %s", name); !ok {
+		if ok, err := d.change.Begin("take node %s out of maintenance mode", name); !ok {
 			return err
 		}
 		if err := d.setNodeMaintenanceAndWait(ctx, client, nodeAgent, name); err != nil {
 			return err
 		}
 		if before == nil {
-			return d.change.Record(name, "Node %s was not in maintenance.", name)
+			return d.change.Record(name, "Node %s was not in maintenance mode.", name)
 		}
-		return d.change.Record(name, "Node %s is no longer in maintenance.", name)
+		return d.change.Record(name, "Node %s is no longer in maintenance mode.", name)
 	}
 	found, lost, err := d.findAffectedServices(ctx, client, node)
 	if err != nil {
@@ -115,7 +120,7 @@ func (d *drainOptions) runDrain(ctx context.Context, name string) error {
 	}
 	effect := "no service would lose its last healthy instance"
 	if len(lost) > 0 {
-		effect = "no healthy instance would be left of " + strings.Join(lost, ", ")
+		effect = "these services would have no healthy instance: " + strings.Join(lost, ", ")
 	}
 	d.change.RequireConfirmation()
 	if ok, err := d.change.Begin("drain node %s (%s)", name, effect); !ok {
@@ -125,7 +130,7 @@ func (d *drainOptions) runDrain(ctx context.Context, name string) error {
 		return err
 	}
 	if before != nil { // the agent keeps the first reason
-		if err := d.change.Printf("Node %s was already in maintenance, and its reason remains: %s", name, health.ShortCheckReason(before.CheckID, before.Output, before.Notes)); err != nil {
+		if err := d.change.Printf("Node %s was already in maintenance mode. Keeping the original reason: %s", name, health.ShortCheckReason(before.CheckID, before.Output, before.Notes)); err != nil {
 			return err
 		}
 	}
@@ -134,7 +139,7 @@ func (d *drainOptions) runDrain(ctx context.Context, name string) error {
 		return err
 	}
 	if len(lost) > 0 {
-		if err := d.change.Printf("No healthy instance is left of %s.", strings.Join(lost, ", ")); err != nil {
+		if err := d.change.Printf("These services now have no healthy instance: %s.", strings.Join(lost, ", ")); err != nil {
 			return err
 		}
 	}
@@ -144,13 +149,15 @@ func (d *drainOptions) runDrain(ctx context.Context, name string) error {
 	case err != nil:
 		return err
 	case after == nil:
-		return cli.FailKindf(failure.Conflict, "Node %s is no longer in maintenance: another operator has ended it.", name)
+		return cli.FailKindf(failure.Conflict, "Node %s is no longer in maintenance mode: another operator disabled it.", name)
 	case dnsErr != nil:
-		return d.change.Record(name, "Node %s is in maintenance: the catalog no longer returns its instances. DNS could not be checked: %v", name, dnsErr)
+		return d.change.Record(name, "Node %s is in maintenance mode, and the catalog no longer returns its instances. DNS "+
+			"could not be checked: %v", name, dnsErr)
 	case remaining != "":
-		return cli.FailKindf(failure.Timeout, "Node %s is in maintenance, but after %v the DNS server of agent %s still returns its instance of %s.", name, d.timeout, queried.Node, remaining)
+		return cli.FailKindf(failure.Timeout, "Node %s is in maintenance mode, but after %v, DNS on agent %s still returns "+
+			"the node's instance of %s.", name, d.timeout, queried.Node, remaining)
 	}
-	return d.change.Record(name, "Node %s is in maintenance: the catalog and DNS no longer return its instances.", name)
+	return d.change.Record(name, "Node %s is in maintenance mode. The catalog and DNS no longer return its instances.", name)
 }
 
 // endMaintenanceViaCatalog disables maintenance mode for a node without a running agent, or for a service on it, by
@@ -158,16 +165,17 @@ func (d *drainOptions) runDrain(ctx context.Context, name string) error {
 // removed from the catalog. check is nil if the mode is off; subject names the node or service in messages.
 func (d *drainOptions) endMaintenanceViaCatalog(ctx context.Context, client *consulapi.Client, node *consulapi.Node, check *consulapi.HealthCheck, subject string) error {
 	if check == nil {
-		return d.change.Record(node.Node, "%s was not in maintenance.", subject)
+		return d.change.Record(node.Node, "%s was not in maintenance mode.", subject)
 	}
-	if ok, err := d.change.Begin("remove the check %s of node %s from the catalog, because no agent runs there", check.CheckID, node.Node); !ok {
+	if ok, err := d.change.Begin("remove check %s on node %s from the catalog, because no agent is running on the node", check.CheckID, node.Node); !ok {
 		return err
 	}
 	removal := &consulapi.CatalogDeregistration{Node: node.Node, Datacenter: node.Datacenter, CheckID: check.CheckID}
 	if _, err := client.Catalog().Deregister(removal, d.conn.WriteOptions(ctx)); err != nil {
-		return cli.Failf("No agent runs on node %s, and the check %s cannot be removed from the catalog: %w", node.Node, check.CheckID, err)
+		return cli.Failf("No agent is running on node %s, and check %s could not be removed from the catalog: %w", node.Node, check.CheckID, err)
 	}
-	return d.change.Record(node.Node, "%s is no longer in maintenance. No agent runs on the node, so the check was removed from the catalog.", subject)
+	return d.change.Record(node.Node, "%s is no longer in maintenance mode. No agent is running on the node, so the "+
+		"maintenance check was removed from the catalog.", subject)
 }
 
 // fetchMaintenanceCheck returns a node's maintenance check, or nil if it is not in maintenance mode.
@@ -179,7 +187,7 @@ func (d *drainOptions) fetchMaintenanceCheck(ctx context.Context, client *consul
 func (d *drainOptions) fetchNodeCheck(ctx context.Context, client *consulapi.Client, nodeName, checkID string) (*consulapi.HealthCheck, error) {
 	checks, _, err := client.Health().Node(nodeName, d.conn.QueryOptions(ctx))
 	if err != nil {
-		return nil, cli.Failf("Error reading the checks of node %s: %w", nodeName, err)
+		return nil, cli.Failf("Error reading checks for node %s: %w", nodeName, err)
 	}
 	if i := slices.IndexFunc(checks, func(c *consulapi.HealthCheck) bool { return c.CheckID == checkID }); i >= 0 {
 		return checks[i], nil
@@ -194,24 +202,26 @@ func (d *drainOptions) findNodeAndAgents(ctx context.Context, client *consulapi.
 		return nil, nil, nil, cli.Failf("Error reading node %q: %w", nodeName, err)
 	}
 	if node == nil {
-		return nil, nil, nil, cli.FailKindf(failure.NotFound, "Node %q does not exist. `ctl catalog nodes` lists all nodes.", nodeName)
+		return nil, nil, nil, cli.FailKindf(failure.NotFound, "Node %q not found. Run `ctl catalog nodes` to list all nodes.", nodeName)
 	}
 	if queried, err = d.conn.AgentAt(ctx, ""); err != nil {
-		return nil, nil, nil, cli.Failf("Error reading the settings of the agent: %w", err)
+		return nil, nil, nil, cli.Failf("Error reading the agent configuration: %w", err)
 	}
 	if d.addr == "" {
 		stopped, err := queried.StoppedReason(ctx, node.Node)
 		switch {
 		case err != nil:
-			return nil, nil, nil, cli.Failf("Error looking for the agent of node %s: %w", node.Node.Node, err)
+			return nil, nil, nil, cli.Failf("Error locating the agent for node %s: %w", node.Node.Node, err)
 		case stopped != "" && d.undo:
 			return node, queried, nil, nil
 		case stopped != "":
-			return nil, nil, nil, cli.FailKindf(failure.Unavailable, "Only the node's own agent can start its maintenance mode, but %s. Nothing was changed.", stopped)
+			return nil, nil, nil, cli.FailKindf(failure.Unavailable, "Maintenance mode can be enabled only by the node's agent, "+
+				"but %s. Nothing was changed.", stopped)
 		}
 	}
 	if nodeAgent, err = d.conn.AgentForNode(ctx, queried, node.Node, d.addr); err != nil {
-		return nil, nil, nil, cli.ExitWithCode(failure.Unavailable.ExitCode(), cli.Failf("Only the node's own agent can change its maintenance mode, but %w. Nothing was changed.", err))
+		return nil, nil, nil, cli.ExitWithCode(failure.Unavailable.ExitCode(), cli.Failf("Maintenance mode can be changed only by the node's agent, "+
+			"but %w. Nothing was changed.", err))
 	}
 	return node, queried, nodeAgent, nil
 }
@@ -236,7 +246,7 @@ func (d *drainOptions) setServiceMaintenance(ctx context.Context, nodeName, serv
 	if d.undo {
 		verb = "disable"
 	}
-	if ok, err := d.change.Begin("%s maintenance of service %q on node %s", verb, service, node.Node.Node); !ok {
+	if ok, err := d.change.Begin("%s maintenance mode for service %q on node %s", verb, service, node.Node.Node); !ok {
 		return err
 	}
 	if err := nodeAgent.SetMaintenance(ctx, service, !d.undo, d.reason); err != nil {
@@ -252,20 +262,21 @@ const pollInterval = 100 * time.Millisecond
 func (d *drainOptions) setNodeMaintenanceAndWait(ctx context.Context, client *consulapi.Client, nodeAgent *agentconn.Agent, nodeName string) error {
 	if err := nodeAgent.SetMaintenance(ctx, "", !d.undo, d.reason); err != nil {
 		if status, ok := errors.AsType[consulapi.StatusError](err); ok && (status.Code == http.StatusConflict || status.Code == http.StatusServiceUnavailable) {
-			return cli.FailKindf(failure.Unavailable, "The agent of node %s did not confirm the change: %s.", nodeName, status.Body)
+			return cli.FailKindf(failure.Unavailable, "The agent on node %s did not confirm the change: %s.", nodeName, status.Body)
 		}
-		return cli.Failf("Error setting the maintenance of node %s: %w", nodeName, err)
+		return cli.Failf("Error setting maintenance mode on node %s: %w", nodeName, err)
 	}
 	for deadline := time.Now().Add(d.timeout); ; backoff.Sleep(ctx, pollInterval) {
 		check, err := d.fetchMaintenanceCheck(ctx, client, nodeName)
 		if err != nil {
-			return cli.Failf("The maintenance of node %s was set, but the catalog cannot be read: %w", nodeName, err)
+			return cli.Failf("Maintenance mode was changed on node %s, but the catalog could not be read: %w", nodeName, err)
 		}
 		if (check == nil) == d.undo {
 			return nil
 		}
 		if time.Now().After(deadline) {
-			return cli.FailKindf(failure.Timeout, "The maintenance of node %s was set at its agent, but after %v the catalog does not contain the change: another operator has reverted it, or the agent cannot reach a server (see its log).", nodeName, d.timeout)
+			return cli.FailKindf(failure.Timeout, "Maintenance mode was changed on node %s, but the catalog still does not "+
+				"show the change after %v. Either another operator reverted it, or the agent cannot reach a server (check the agent log).", nodeName, d.timeout)
 		}
 	}
 }

@@ -64,91 +64,91 @@ func TestDrain(t *testing.T) {
 		responses[url] = a
 		return responses
 	}
-	const noDNS = " DNS could not be checked: agent n1 has no DNS server\n"
+	const noDNS = " DNS could not be checked: DNS is disabled on agent n1\n"
 	clitest.Check(t, maint.NewDrainCommand, []clitest.Case{
 		{
 			Name: "without a terminal and --yes nothing is changed", Args: "drain n1", Responses: nodeResponses(0, web1+","+criticalWeb2), Code: 1,
-			Err:          "To drain node n1 (no healthy instance would be left of web), at http://127.0.0.1:",
+			Err:          "To drain node n1 (these services would have no healthy instance: web), at http://127.0.0.1:",
 			WantRequests: []string{nodeURL, selfURL, stateURL, webURL},
 		},
 		{
 			Name: "the last healthy instance", Args: "drain --yes n1", Responses: nodeResponses(0, web1+","+criticalWeb2),
-			Out: "No healthy instance is left of web.\nNode n1 is in maintenance: the catalog no longer returns its instances." + noDNS,
+			Out: "These services now have no healthy instance: web.\nNode n1 is in maintenance mode, and the catalog no longer returns its instances." + noDNS,
 		},
 		{
 			Name: "a healthy instance elsewhere", Args: "drain --yes n1", Responses: nodeResponses(0, web1+","+web2),
-			Out: "Node n1 is in maintenance: the catalog no longer returns its instances." + noDNS,
+			Out: "Node n1 is in maintenance mode, and the catalog no longer returns its instances." + noDNS,
 		},
 		{
 			Name: "already in maintenance", Args: "drain --yes n1", Responses: with(nodeResponses(0, web2), stateURL, clitest.Response{Body: maintenanceChecks}),
-			Out: "Node n1 was already in maintenance, and its reason remains: new disk\nNode n1 is in maintenance: the catalog no longer returns its instances." + noDNS,
+			Out: "Node n1 was already in maintenance mode. Keeping the original reason: new disk\nNode n1 is in maintenance mode, and the catalog no longer returns its instances." + noDNS,
 		},
 		{
 			Name: "the other instance was drained after the question", Args: "drain --yes n1",
 			Responses: with(nodeResponses(0, web1+","+web2), onURL, clitest.Response{Then: map[string]clitest.Response{stateURL: {Body: maintenanceChecks}, webURL: {Body: "[" + web1 + "," + criticalWeb2 + "]"}}}),
-			Out:       "No healthy instance is left of web.\nNode n1 is in maintenance: the catalog no longer returns its instances." + noDNS,
+			Out:       "These services now have no healthy instance: web.\nNode n1 is in maintenance mode, and the catalog no longer returns its instances." + noDNS,
 		},
 		{
 			Name: "another operator ends the maintenance", Args: "drain --yes n1", Code: 14,
 			Responses: with(nodeResponses(0, web1+","+web2), onURL, clitest.Response{Then: map[string]clitest.Response{
 				stateURL: {Body: maintenanceChecks, Then: map[string]clitest.Response{stateURL: {Body: "[]"}}},
 			}}),
-			Err: "Node n1 is no longer in maintenance: another operator has ended it.\n",
+			Err: "Node n1 is no longer in maintenance mode: another operator disabled it.\n",
 		},
 		{
 			Name: "the agent of the node does not run", Args: "drain --yes -reason=disk n1", Code: 10,
-			Responses: with(through, "PUT /v1/ctl/node/n1/maintenance?enable=true&reason=disk", clitest.Response{Status: 409, Body: "the agent of node n1 does not run: its state is failed"}),
-			Err:       "The agent of node n1 did not confirm the change: the agent of node n1 does not run: its state is failed.\n",
+			Responses: with(through, "PUT /v1/ctl/node/n1/maintenance?enable=true&reason=disk", clitest.Response{Status: 409, Body: "the agent on node n1 is not running (status: failed)"}),
+			Err:       "The agent on node n1 did not confirm the change: the agent on node n1 is not running (status: failed).\n",
 		},
-		{Name: "the way back of a node that is not in maintenance", Args: "drain -undo n1", Responses: with(undone, stateURL, clitest.Response{Body: "[]"}), Out: "Node n1 was not in maintenance.\n"},
+		{Name: "the way back of a node that is not in maintenance", Args: "drain -undo n1", Responses: with(undone, stateURL, clitest.Response{Body: "[]"}), Out: "Node n1 was not in maintenance mode.\n"},
 		{
 			Name: "the way back without the agent", Args: "drain -undo n1", Responses: dead,
-			Out: "Node n1 is no longer in maintenance. No agent runs on the node, so the check was removed from the catalog.\n",
+			Out: "Node n1 is no longer in maintenance mode. No agent is running on the node, so the maintenance check was removed from the catalog.\n",
 		},
 		{
 			Name: "the way back of a node without an agent", Args: "drain -undo n1", Responses: with(dead, "GET /v1/agent/members", clitest.Response{Body: `[{"Name":"n9","Status":1}]`}),
-			Out: "Node n1 is no longer in maintenance. No agent runs on the node, so the check was removed from the catalog.\n",
+			Out: "Node n1 is no longer in maintenance mode. No agent is running on the node, so the maintenance check was removed from the catalog.\n",
 		},
 		{
 			Name: "the way back without the agent and without the right", Args: "drain -undo n1", Code: 12,
 			Responses: with(dead, "PUT /v1/catalog/deregister", clitest.Response{Status: 403, Body: "Permission denied: token lacks permission 'node:write' on \"n1\""}),
-			Err:       "No agent runs on node n1, and the check _node_maintenance cannot be removed from the catalog: ",
+			Err:       "No agent is running on node n1, and check _node_maintenance could not be removed from the catalog: ",
 		},
 		{
 			Name: "nothing to end without the agent", Args: "drain -undo n1", Responses: with(dead, stateURL, clitest.Response{Body: "[]"}),
-			Out: "Node n1 was not in maintenance.\n", WantRequests: []string{nodeURL, selfURL, "GET /v1/agent/members", stateURL},
+			Out: "Node n1 was not in maintenance mode.\n", WantRequests: []string{nodeURL, selfURL, "GET /v1/agent/members", stateURL},
 		},
 		{
 			Name: "maintenance needs the agent", Args: "drain --yes n1", Responses: dead, Code: 10,
-			Err: "Only the node's own agent can start its maintenance mode, but the agent of node n1 does not run: its state is failed. Nothing was changed.\n",
+			Err: "Maintenance mode can be enabled only by the node's agent, but the agent on node n1 is not running (status: failed). Nothing was changed.\n",
 		},
-		{Name: "an empty name", Args: "drain ''", Code: 1, Err: "the node name is empty\n"},
-		{Name: "the way back asks nothing", Args: "drain -undo n1", Responses: undone, Out: "Node n1 is no longer in maintenance.\n"},
+		{Name: "an empty name", Args: "drain ''", Code: 1, Err: "the node name must not be empty\n"},
+		{Name: "the way back asks nothing", Args: "drain -undo n1", Responses: undone, Out: "Node n1 is no longer in maintenance mode.\n"},
 		{
-			Name: "another node with remote_acts", Args: "drain --yes -reason=disk n1", Responses: through,
-			Out: "No healthy instance is left of web.\nNode n1 is in maintenance: the catalog no longer returns its instances. DNS could not be checked: agent n9 has no DNS server\n",
+			Name: "another node with remote_operations", Args: "drain --yes -reason=disk n1", Responses: through,
+			Out: "These services now have no healthy instance: web.\nNode n1 is in maintenance mode, and the catalog no longer returns its instances. DNS could not be checked: DNS is disabled on agent n9\n",
 		},
 		{
 			Name: "another node without it", Args: "drain --yes n1", Responses: onOther(`"RemoteActs":true`, `[{"Name":"n1"},{"Name":"n9","Tags":{"remote_acts":"1"}}]`), Code: 10,
-			Err: "Only the node's own agent can change its maintenance mode, but node n1 accepts no requests of other agents: " +
-				`set "remote_acts": true in the configuration of its agent and restart it, or run this command on node n1 (the agent at http://127.0.0.1:`,
+			Err: "Maintenance mode can be changed only by the node's agent, but remote operations are disabled on node n1; " +
+				`set "remote_operations": true in its agent configuration and restart the agent, or run this command on node n1 (the agent at http://127.0.0.1:`,
 		},
 		{
 			Name: "another node through an agent of an older version", Args: "drain --yes n1", Responses: onOther("", reachable), Code: 10,
-			Err: "Only the node's own agent can change its maintenance mode, but agent n9 is of a version that does not pass requests on to other nodes: query a newer agent",
+			Err: "Maintenance mode can be changed only by the node's agent, but agent n9 runs a version that cannot forward requests to other nodes; connect to a newer agent",
 		},
 		{
 			Name: "a wrong address", Args: "drain --yes -addr=127.0.0.1:1 n1", Responses: through, Code: 10,
-			Err: "Only the node's own agent can change its maintenance mode, but the agent of node n1 cannot be reached at http://127.0.0.1:1: ",
+			Err: "Maintenance mode can be changed only by the node's agent, but the agent on node n1 is unreachable at http://127.0.0.1:1: ",
 		},
 		{
 			Name: "no such node", Args: "drain --yes n1", Responses: map[string]clitest.Response{nodeURL: {Body: "null"}}, Code: 13,
-			Err: "Node \"n1\" does not exist. `ctl catalog nodes` lists all nodes.\n",
+			Err: "Node \"n1\" not found. Run `ctl catalog nodes` to list all nodes.\n",
 		},
-		{Name: "no name", Args: "drain", Code: 1, Err: "exactly one node name is required, 0 were given\n"},
+		{Name: "no name", Args: "drain", Code: 1, Err: "expected exactly one node name, got 0\n"},
 	})
 	clitest.Check(t, maint.NewCommand, []clitest.Case{
-		{Name: "maint -node", Args: "maint -disable -node=n1", Responses: undone, Out: "Node n1 is no longer in maintenance.\n"},
+		{Name: "maint -node", Args: "maint -disable -node=n1", Responses: undone, Out: "Node n1 is no longer in maintenance mode.\n"},
 		{
 			Name: "a service of another node", Args: "maint -disable -node=n1 -service=web", Responses: through,
 			Out: "Service maintenance is now disabled for \"web\" on node n1\n",
@@ -156,7 +156,7 @@ func TestDrain(t *testing.T) {
 		{
 			Name: "a service of a node without its agent", Args: "maint -disable -node=n1 -service=web",
 			Responses: with(dead, stateURL, clitest.Response{Body: `[{"CheckID":"_service_maintenance:web","ServiceID":"web","Status":"critical"}]`}),
-			Out:       "Service \"web\" on node n1 is no longer in maintenance. No agent runs on the node, so the check was removed from the catalog.\n",
+			Out:       "Service \"web\" on node n1 is no longer in maintenance mode. No agent is running on the node, so the maintenance check was removed from the catalog.\n",
 		},
 		{Name: "maint -node and nothing to do", Args: "maint -node=n1", Code: 1, Err: "Node requires either -enable or -disable\n"},
 	})
@@ -165,12 +165,12 @@ func TestDrain(t *testing.T) {
 func TestDrainWaitsForDNS(t *testing.T) {
 	port, queries := serveDNS(t, 2)
 	r := clitest.Do(t, maint.NewDrainCommand, clitest.Run{Args: []string{"drain", "--yes", "n1"}, Agent: clitest.NewAgent(t, nodeResponses(port, web1+","+web2))})
-	if want := "the catalog and DNS no longer return its instances.\n"; r.Code != 0 || !strings.HasSuffix(r.Out, want) || queries.Load() != 3 {
+	if want := "The catalog and DNS no longer return its instances.\n"; r.Code != 0 || !strings.HasSuffix(r.Out, want) || queries.Load() != 3 {
 		t.Errorf("%d queries and %+v, want 3 and an output that ends with %q", queries.Load(), r, want)
 	}
 	port, _ = serveDNS(t, 1<<30)
 	r = clitest.Do(t, maint.NewDrainCommand, clitest.Run{Args: []string{"drain", "--yes", "-timeout=1ms", "n1"}, Agent: clitest.NewAgent(t, nodeResponses(port, web1+","+web2))})
-	if want := "after 1ms the DNS server of agent n1 still returns its instance of web."; r.Code != 15 || !strings.Contains(r.Err, want) {
+	if want := "after 1ms, DNS on agent n1 still returns the node's instance of web."; r.Code != 15 || !strings.Contains(r.Err, want) {
 		t.Errorf("got %+v, want code 15 and %q", r, want)
 	}
 }
@@ -219,7 +219,7 @@ func TestDrainPromptsOnATerminal(t *testing.T) {
 		t.Run(c.name, func(t *testing.T) {
 			agent := clitest.NewAgent(t, nodeResponses(0, web1))
 			r := clitest.Do(t, maint.NewDrainCommand, clitest.Run{Args: []string{"drain", "n1"}, In: c.input, Terminal: true, Agent: agent})
-			if want := "About to drain node n1 (no healthy instance would be left of web), at "; !strings.HasPrefix(r.Err, want) {
+			if want := "About to drain node n1 (these services would have no healthy instance: web), at "; !strings.HasPrefix(r.Err, want) {
 				t.Errorf("standard error %q, want it to begin with %q", r.Err, want)
 			}
 			if changed := slices.Contains(agent.RequestLines(), onURL); changed != c.changed || (r.Code == 0) != c.changed {

@@ -32,26 +32,28 @@ func NewCommand(f *cli.Factory) *cobra.Command {
 	o := &maintOptions{}
 	cmd := &cobra.Command{
 		Use:   "maint [options]",
-		Short: "Put a node or service into maintenance mode",
-		Long: `Put the agent's node or one of its services into maintenance mode, or end it. In
-maintenance mode it stays registered but is critical, so that DNS and queries with
-?passing omit it. The mode survives restarts of the agent. Without options, list the
-node and services that are in maintenance mode.`,
+		Short: "Manage maintenance mode for a node or service",
+		Long: `Enable or disable maintenance mode for the agent's node or one of its services.
+A node or service in maintenance mode stays registered but is marked critical,
+which excludes it from DNS responses and from queries with ?passing. Maintenance
+mode persists across agent restarts.
+
+Without flags, the command lists what is currently in maintenance mode.`,
 		Example: `ctl maint
 ctl maint -enable -reason "new disk"
 ctl maint -enable -service web1 -reason "deploy"
 ctl maint -disable -service web1
-ctl maint -enable -node n2      # the same as ctl drain n2
+ctl maint -enable -node n2      # same as ctl drain n2
 ctl maint -enable -node n2 -service web1`,
 		Args: cli.NoArguments,
 		RunE: func(cmd *cobra.Command, _ []string) error { return o.runMaint(cmd) },
 	}
 	flags := cmd.Flags()
-	flags.BoolVar(&o.enable, "enable", false, "start maintenance mode")
-	flags.BoolVar(&o.disable, "disable", false, "end maintenance mode")
-	flags.StringVar(&o.reason, "reason", "", "`TEXT` that explains the reason, shown to other operators")
-	flags.StringVar(&o.service, "service", "", "`ID` of a service; without it, the whole node")
-	flags.StringVar(&o.node, "node", "", "`NAME` of another node, which is reached as by ctl drain")
+	flags.BoolVar(&o.enable, "enable", false, "enable maintenance mode")
+	flags.BoolVar(&o.disable, "disable", false, "disable maintenance mode")
+	flags.StringVar(&o.reason, "reason", "", "`TEXT` describing the reason for the maintenance, shown to other operators")
+	flags.StringVar(&o.service, "service", "", "`ID` of the service instance (default: the whole node)")
+	flags.StringVar(&o.node, "node", "", "`NAME` of a remote node; see ctl drain for how it is reached")
 	o.conn = f.Connect(cmd)
 	o.change = f.Change(cmd, o.conn)
 	o.conn.CompleteFlag(cmd, "service", agentconn.InstanceIDs)
@@ -93,7 +95,7 @@ func (o *maintOptions) setLocalMaintenance(agent *consulapi.Agent, q *consulapi.
 		state = "enabled"
 	}
 	if o.service != "" {
-		what = fmt.Sprintf("maintenance of service %q", o.service)
+		what = fmt.Sprintf("maintenance mode for service %q", o.service)
 	}
 	if ok, err := o.change.Begin("%s %s", strings.TrimSuffix(state, "d"), what); !ok {
 		return err

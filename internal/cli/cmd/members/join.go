@@ -20,16 +20,17 @@ func NewJoinCommand(f *cli.Factory) *cobra.Command {
 	o := &joinOptions{f: f}
 	cmd := &cobra.Command{
 		Use:   "join [options] ADDRESS...",
-		Short: "Make the agent join a cluster",
-		Long: `Make the agent join the cluster of the agents at the given gossip addresses
-(host or host:port). Unless given, the port is 8301, and 8302 with -wan. It succeeds
-if one of them answers. One server joins one server of the other datacenter; the
-others follow.`,
+		Short: "Join the agent to a cluster",
+		Long: `Join the agent to a cluster, using the gossip address (host or host:port) of one
+or more existing members. The default port is 8301, or 8302 with -wan. The
+command succeeds if at least one address responds. To federate datacenters, join
+one server to one server in the other datacenter; the remaining servers join
+automatically.`,
 		Example: `ctl join 192.168.17.161
 ctl join -wan dc2-server1.example.com`,
 		RunE: func(cmd *cobra.Command, args []string) error { return o.runJoin(cmd, args) },
 	}
-	cmd.Flags().BoolVar(&o.wan, "wan", false, "join servers of another datacenter (WAN gossip)")
+	cmd.Flags().BoolVar(&o.wan, "wan", false, "join servers in another datacenter (WAN gossip)")
 	o.conn = f.Connect(cmd)
 	o.change = f.Change(cmd, o.conn)
 	return cmd
@@ -43,7 +44,7 @@ func (o *joinOptions) runJoin(cmd *cobra.Command, addrs []string) error {
 	if err != nil {
 		return err
 	}
-	if ok, err := o.change.Begin("join the cluster of %s", strings.Join(addrs, ", ")); !ok {
+	if ok, err := o.change.Begin("join the cluster at %s", strings.Join(addrs, ", ")); !ok {
 		return err
 	}
 	joined := 0

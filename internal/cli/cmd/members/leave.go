@@ -18,10 +18,10 @@ func NewLeaveCommand(f *cli.Factory) *cobra.Command {
 	)
 	cmd := &cobra.Command{
 		Use:   "leave [options]",
-		Short: "Make the agent leave the cluster and stop",
-		Long: `Make the agent leave the cluster gracefully and stop. The other members mark it as
-left, not as failed. A server first transfers leadership and removes itself from
-the Raft configuration.`,
+		Short: "Gracefully leave the cluster and stop the agent",
+		Long: `Gracefully leave the cluster and stop the agent. Other members mark the agent as
+left rather than failed. A server first transfers leadership and removes itself
+from the Raft configuration.`,
 		Example: `ctl leave
 ctl leave -http-addr http://192.168.17.161:8500`,
 		Args: cli.NoArguments,
@@ -55,9 +55,10 @@ func NewForceLeaveCommand(f *cli.Factory) *cobra.Command {
 		Use:   "force-leave [options] NODE",
 		Short: "Mark a failed member as left",
 		Long: `Mark a failed member as left, so that the cluster stops trying to reach it and
-deletes its registrations. Prints nothing on success. A member that is alive is
-not removed, and the exit code is 1. A member that has just stopped still counts as
-alive; it is marked as left as soon as the others detect the failure.`,
+deletes its registrations. The command prints nothing on success. If the member
+is alive, it is not removed and the exit code is 1. A member that has only just
+stopped still appears alive; it is marked as left as soon as the other members
+detect the failure.`,
 		Example: `ctl force-leave server03
 ctl force-leave server03 -prune`,
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -76,14 +77,14 @@ ctl force-leave server03 -prune`,
 				return cli.Failf("Error force leaving: %w", err)
 			}
 			if alive {
-				return cli.Failf("Error force leaving: %s is alive and was not removed: run `ctl leave` there, or stop its agent first. "+
-					"If it has just stopped, it is marked as left as soon as the others detect the failure.", args[0])
+				return cli.Failf("Error force leaving: %s is alive and was not removed. Run `ctl leave` on that node, or stop "+
+					"its agent first. If it has only just stopped, it will be marked as left as soon as the other members detect the failure.", args[0])
 			}
 			return nil
 		},
 	}
-	cmd.Flags().BoolVar(&opts.Prune, "prune", false, "also delete the member from the list of members")
-	cmd.Flags().BoolVar(&opts.WAN, "wan", false, "only in the WAN pool; NODE is then name.datacenter")
+	cmd.Flags().BoolVar(&opts.Prune, "prune", false, "also remove the member from the member list")
+	cmd.Flags().BoolVar(&opts.WAN, "wan", false, "apply only to the WAN pool; specify NODE as name.datacenter")
 	conn = f.Connect(cmd)
 	change = f.Change(cmd, conn)
 	cmd.ValidArgsFunction = conn.Complete(agentconn.MemberNames, 1)

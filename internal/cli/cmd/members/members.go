@@ -38,10 +38,10 @@ func NewCommand(f *cli.Factory) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:        "members [options]",
 		SuggestFor: []string{"nodes", "node"},
-		Short:      "List the members of the cluster",
-		Long: `List the members of the cluster as the agent knows them from gossip: name,
-address, status (alive, leaving, left, failed), role and version. Servers come
-first. Exits 2 when no member matches.`,
+		Short:      "List cluster members",
+		Long: `List the cluster members that the agent knows through gossip, with their name,
+address, status (alive, leaving, left or failed), role and version. Servers are
+listed first. Exits with code 2 if no members match.`,
 		Example: `ctl members
 ctl members -status 'alive|failed'
 ctl members -detailed
@@ -51,10 +51,10 @@ ctl members -watch`,
 		RunE: func(cmd *cobra.Command, _ []string) error { return o.runMembers(cmd.Context()) },
 	}
 	flags := cmd.Flags()
-	flags.BoolVar(&o.wan, "wan", false, "list the servers of all datacenters (WAN gossip) instead")
-	flags.BoolVar(&o.detailed, "detailed", false, "show the gossip tags of every member")
-	flags.StringVar(&o.status, "status", ".*", "list only members whose status matches `REGEX`")
-	flags.StringVar(&o.filter, "filter", "", "only members that match this filter `EXPRESSION`, such as 'Tags[\"role\"] == consul'")
+	flags.BoolVar(&o.wan, "wan", false, "list the servers in all datacenters (WAN gossip)")
+	flags.BoolVar(&o.detailed, "detailed", false, "show each member's gossip tags")
+	flags.StringVar(&o.status, "status", ".*", "only list members whose status matches `REGEX`")
+	flags.StringVar(&o.filter, "filter", "", "filter the members with this `EXPRESSION`, such as 'Tags[\"role\"] == consul'")
 	// This fails only if the flag does not exist.
 	_ = cmd.RegisterFlagCompletionFunc("status", cobra.FixedCompletions(statusNames()[1:], cobra.ShellCompDirectiveNoFileComp))
 	o.out = f.Output(cmd)

@@ -165,8 +165,8 @@ func TestForceLeave(t *testing.T) {
 			Responses: map[string]clitest.Response{
 				"PUT /v1/agent/force-leave/n1?wan=1": {}, "GET /v1/agent/members?filter=Name+%3D%3D+%22n1%22&segment=&wan=1": {Body: `[{"Name":"n1","Status":1}]`},
 			},
-			Err: "Error force leaving: n1 is alive and was not removed: run `ctl leave` there, or stop its agent first. " +
-				"If it has just stopped, it is marked as left as soon as the others detect the failure.\n",
+			Err: "Error force leaving: n1 is alive and was not removed. Run `ctl leave` on that node, or stop its agent first. " +
+				"If it has only just stopped, it will be marked as left as soon as the other members detect the failure.\n",
 		},
 		{Name: "prune behind the name", Args: "force-leave n1 -prune", Responses: map[string]clitest.Response{"PUT /v1/agent/force-leave/n1?prune=1": {}}},
 		{Name: "wan behind the name", Args: "force-leave n1.dc1 -wan -prune", Responses: map[string]clitest.Response{"PUT /v1/agent/force-leave/n1.dc1?prune=1&wan=1": {}}},

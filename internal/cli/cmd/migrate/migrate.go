@@ -34,18 +34,21 @@ func NewCommand(f *cli.Factory) *cobra.Command {
 	o := &options{f: f}
 	cmd := &cobra.Command{
 		Use:   "migrate [options] -from ADDRESS",
-		Short: "Move the state of a Consul cluster to this one",
-		Long: `Copy keys, policies, roles, tokens with their secrets, auth methods, configuration entries,
-intentions, prepared queries and external nodes from another cluster, of Consul or of ctl.
-The command can be repeated, and continues if it was interrupted. Objects that differ here are
-left as they are, and listed.
+		Short: "Migrate data from a Consul cluster",
+		Long: `Copy KV keys, policies, roles, tokens (including SecretIDs), auth methods,
+config entries, intentions, prepared queries and external nodes from a Consul or
+ctl cluster to this cluster. The command is safe to run again, and resumes if it
+was interrupted. Objects that already exist in the new cluster with different
+contents are skipped and listed.
 
-With -follow, it then repeats each change of the other cluster until it is interrupted, and
-registers the services of each cluster in the other one, so that clients find all instances
-while agents move one by one. -finish removes these registrations at the end.
+With -follow, the command keeps replicating changes from the old cluster until
+interrupted. It also mirrors each cluster's services into the other, so that
+clients can discover all instances while you move agents one at a time. When you
+are done, run it with -finish to remove the mirrored services.
 
-Both clusters need a management token. Locks, sessions, certificates of the mesh and services
-of agents are not copied: their owners create them.`,
+You need a management token for each cluster. Locks, sessions, service mesh
+certificates and services registered by agents are not copied; their owners
+re-create them.`,
 		Example: `ctl migrate -from http://10.0.0.1:8500 -from-token-file old.token -dry-run
 ctl migrate -from http://10.0.0.1:8500 -from-token-file old.token -follow
 ctl migrate -from http://10.0.0.1:8500 -from-token-file old.token -finish
@@ -54,14 +57,14 @@ consul snapshot decode backup.snap | ctl migrate -snapshot -`,
 		RunE: func(cmd *cobra.Command, _ []string) error { return o.runMigrate(cmd) },
 	}
 	flags := cmd.Flags()
-	flags.StringVar(&o.from, "from", "", "`ADDRESS` of an agent of the other cluster, or the name of a context")
-	flags.StringVar(&o.token, "from-token", "", "management `TOKEN` of the other cluster")
-	flags.StringVar(&o.tokenFile, "from-token-file", "", "`FILE` that holds this token")
-	flags.StringVar(&o.caFile, "from-ca-file", "", "`FILE` with the CA certificates of the other cluster; a context has more settings")
-	flags.StringVar(&o.snapshot, "snapshot", "", "copy from the output of \"consul snapshot decode\" in `FILE`, or -")
-	flags.BoolVar(&o.follow, "follow", false, "repeat changes until interrupted, and let clients find the services of both clusters")
-	flags.BoolVar(&o.overwrite, "overwrite", false, "replace objects that differ here")
-	flags.BoolVar(&o.finish, "finish", false, "remove the registrations of -follow, in the other cluster only with -from")
+	flags.StringVar(&o.from, "from", "", "`ADDRESS` of an agent in the old cluster, or a context name")
+	flags.StringVar(&o.token, "from-token", "", "management `TOKEN` for the old cluster")
+	flags.StringVar(&o.tokenFile, "from-token-file", "", "`FILE` that contains the management token for the old cluster")
+	flags.StringVar(&o.caFile, "from-ca-file", "", "CA certificate `FILE` for the old cluster; use a context for other connection settings")
+	flags.StringVar(&o.snapshot, "snapshot", "", "migrate from a `FILE` that contains the output of \"consul snapshot decode\", or - for stdin")
+	flags.BoolVar(&o.follow, "follow", false, "replicate changes and mirror services between the clusters until interrupted")
+	flags.BoolVar(&o.overwrite, "overwrite", false, "overwrite objects that differ in the new cluster")
+	flags.BoolVar(&o.finish, "finish", false, "remove the services mirrored by -follow; add -from to also clean up the old cluster")
 	flags.BoolVarP(&o.verbose, "verbose", "v", false, "list every copied object")
 	o.conn = f.ConnectServer(cmd)
 	o.change = f.Change(cmd, o.conn)
@@ -73,15 +76,15 @@ consul snapshot decode backup.snap | ctl migrate -snapshot -`,
 func (o *options) validateFlags(cmd *cobra.Command) error {
 	switch {
 	case o.from == "" && (o.snapshot == "" && !o.finish || o.token+o.tokenFile+o.caFile != ""):
-		return cli.Usagef(cmd, "Give the address of an agent of the other cluster with -from")
+		return cli.Usagef(cmd, "missing -from; specify the address of an agent in the old cluster")
 	case o.from != "" && o.snapshot != "":
-		return cli.Usagef(cmd, "-from and -snapshot exclude each other")
+		return cli.Usagef(cmd, "-from and -snapshot are mutually exclusive")
 	case o.snapshot != "" && (o.follow || o.finish):
-		return cli.Usagef(cmd, "a snapshot does not change: -follow and -finish require -from")
+		return cli.Usagef(cmd, "-follow and -finish cannot be used with -snapshot; use -from instead")
 	case o.finish && (o.follow || o.overwrite):
-		return cli.Usagef(cmd, "-finish excludes -follow and -overwrite")
+		return cli.Usagef(cmd, "-finish cannot be used with -follow or -overwrite")
 	case o.token != "" && o.tokenFile != "":
-		return cli.Usagef(cmd, "-from-token and -from-token-file exclude each other")
+		return cli.Usagef(cmd, "-from-token and -from-token-file are mutually exclusive")
 	}
 	return nil
 }
@@ -119,7 +122,7 @@ func (c sourceAgent) Do(ctx context.Context, method, path string, query url.Valu
 		if urlErr, ok := errors.AsType[*url.Error](err); ok {
 			err = urlErr.Err // drop the request URL
 		}
-		return nil, failure.Newf(failure.Unavailable, "the other cluster did not answer at %s: %s", c.conn.Address(), err)
+		return nil, failure.Newf(failure.Unavailable, "cannot reach the old cluster at %s: %s", c.conn.Address(), err)
 	}
 	return resp, err
 }
@@ -150,7 +153,7 @@ func (o *options) openSource() (manifest.Agent, error) {
 }
 
 func (o *options) readSnapshot() (manifest.Agent, error) {
-	in, name := o.f.Streams.In, "standard input"
+	in, name := o.f.Streams.In, "stdin"
 	if o.snapshot != "-" {
 		file, err := os.Open(o.snapshot)
 		if err != nil {
@@ -164,7 +167,7 @@ func (o *options) readSnapshot() (manifest.Agent, error) {
 		return nil, cli.Failf("%s: %w", name, err)
 	}
 	for _, kind := range s.UnknownTypes() {
-		fmt.Fprintf(o.f.Streams.Err, "Left out: %s, which this command does not copy\n", kind)
+		fmt.Fprintf(o.f.Streams.Err, "Skipped %s: not supported by this command\n", kind)
 	}
 	return s, nil
 }
@@ -177,14 +180,14 @@ func (o *options) validateSourceCluster(ctx context.Context, from manifest.Agent
 	case err != nil:
 		return cli.Failf("Error comparing the clusters: %w", err)
 	case same:
-		return cli.Failf("%s belongs to the cluster of %s: give an agent of the old cluster with -from, and one of the new cluster with -http-addr", o.from, o.conn.Address())
+		return cli.Failf("%s and %s are in the same cluster; point -from at the old cluster and -http-addr at the new one", o.from, o.conn.Address())
 	}
 	parts, err := migrate.UnsupportedFeatures(ctx, from)
 	if err != nil {
-		return cli.Failf("Error reading the other cluster: %w", err)
+		return cli.Failf("Error reading the old cluster: %w", err)
 	}
 	for _, part := range parts {
-		fmt.Fprintf(o.f.Streams.Err, "Left out: %s\n", part)
+		fmt.Fprintf(o.f.Streams.Err, "Skipped %s\n", part)
 	}
 	return nil
 }
@@ -215,7 +218,7 @@ func (o *options) copyAndFollowCluster(ctx context.Context, from manifest.Agent)
 	}
 	description := "copy " + cli.Pluralize(len(changes), "object", "objects")
 	if n := countChanges(changes, m.Overwrites); n > 0 {
-		description += fmt.Sprintf(", which replaces %s here", cli.Pluralize(n, "that differs", "that differ"))
+		description += fmt.Sprintf(", overwriting %s", cli.Pluralize(n, "existing object", "existing objects"))
 		o.change.RequireConfirmation()
 	}
 	if ok, err := o.change.Begin("%s", description); !ok {
@@ -228,16 +231,16 @@ func (o *options) copyAndFollowCluster(ctx context.Context, from manifest.Agent)
 	r.bar = nil
 	if err != nil {
 		_ = r.writeSummary() // the error matters more than a closed output
-		return cli.Failf("Error copying the state: %w. Run the same command again to continue", err)
+		return cli.Failf("Error copying data: %w. Run the same command again to continue", err)
 	}
 	if o.follow {
 		if err := r.writeSummary(); err != nil {
 			return err
 		}
-		fmt.Fprintln(o.f.Streams.Err, "Following the other cluster until interrupted.")
+		fmt.Fprintln(o.f.Streams.Err, "Replicating changes from the old cluster until interrupted.")
 		r.brief = false
 		if err := m.Sync(ctx); err != nil {
-			return cli.Failf("Stopped following the other cluster: %w", err)
+			return cli.Failf("Stopped replicating from the old cluster: %w", err)
 		}
 		return r.sink.Close()
 	}
@@ -245,7 +248,7 @@ func (o *options) copyAndFollowCluster(ctx context.Context, from manifest.Agent)
 	if err := r.close(); err != nil || rejected == 0 {
 		return err
 	}
-	return cli.Failf("%s refused by the new cluster; run the same command again after you have corrected the reason",
+	return cli.Failf("%s rejected by the new cluster; fix the errors and run the same command again",
 		cli.Pluralize(rejected, "object was", "objects were"))
 }
 
@@ -260,11 +263,11 @@ func countChanges(changes []manifest.Change, match func(manifest.Change) bool) (
 
 // cleanUpMigration removes the mirrored services and the journal.
 func (o *options) cleanUpMigration(ctx context.Context) error {
-	where := "in the new cluster"
+	where := "from the new cluster"
 	if o.from != "" {
-		where = "in both clusters"
+		where = "from both clusters"
 	}
-	description := fmt.Sprintf("remove the copies of services that -follow has registered %s, and the journal of the migration", where)
+	description := fmt.Sprintf("delete the migration journal and remove the mirrored services %s", where)
 	names, err := migrate.MirroredNodes(ctx, o.conn)
 	if err != nil {
 		return cli.Failf("Error reading the new cluster: %w", err)
@@ -272,7 +275,7 @@ func (o *options) cleanUpMigration(ctx context.Context) error {
 	if len(names) > 0 {
 		o.change.RequireConfirmation()
 		listed := names[:min(len(names), maxListedPerReason)]
-		description += fmt.Sprintf(", after which clients of the new cluster do not find the services of %s not moved (%s",
+		description += fmt.Sprintf(", so that clients of the new cluster can no longer discover the services on %s not been migrated (%s",
 			cli.Pluralize(len(names), "node that has", "nodes that have"), strings.Join(listed, ", "))
 		if len(names) > len(listed) {
 			description += ", …"
@@ -284,9 +287,9 @@ func (o *options) cleanUpMigration(ctx context.Context) error {
 	}
 	n, err := migrate.Finish(ctx, o.conn)
 	if err != nil {
-		return cli.Failf("Error removing the copies of services: %w", err)
+		return cli.Failf("Error removing mirrored services: %w", err)
 	}
-	if err := o.change.Printf("Removed %s of the old cluster from the new one", cli.Pluralize(n, "node", "nodes")); err != nil || o.from == "" {
+	if err := o.change.Printf("Removed the mirrored services of %s from the new cluster", cli.Pluralize(n, "node", "nodes")); err != nil || o.from == "" {
 		return err
 	}
 	from, err := o.openSource()
@@ -294,9 +297,9 @@ func (o *options) cleanUpMigration(ctx context.Context) error {
 		return err
 	}
 	if n, err = migrate.FinishOld(ctx, from); err != nil {
-		return cli.Failf("Error removing the copies of services from the old cluster: %w", err)
+		return cli.Failf("Error removing mirrored services from the old cluster: %w", err)
 	}
-	return o.change.Printf("Removed %s of the new cluster from the old one", cli.Pluralize(n, "node", "nodes"))
+	return o.change.Printf("Removed the mirrored services of %s from the old cluster", cli.Pluralize(n, "node", "nodes"))
 }
 
 var eventView = cli.View[migrate.Event]{
@@ -319,13 +322,13 @@ func newEventLineWriter(verbs map[string]string) func(io.Writer, int, migrate.Ev
 		case "":
 			fmt.Fprintln(w, e.Reason)
 		case migrate.Leave:
-			fmt.Fprintf(w, "Left %s: %s\n", object, e.Reason)
+			fmt.Fprintf(w, "Skipped %s: %s\n", object, e.Reason)
 		case migrate.Fail:
-			fmt.Fprintf(w, "Refused %s: %s\n", object, e.Reason)
+			fmt.Fprintf(w, "Rejected %s: %s\n", object, e.Reason)
 		case migrate.Retry:
-			fmt.Fprintf(w, "Will try again to %s\n", e.Reason)
+			fmt.Fprintf(w, "Will retry: failed to %s\n", e.Reason)
 		case migrate.Recover:
-			fmt.Fprintf(w, "Succeeded to %s\n", e.Reason)
+			fmt.Fprintf(w, "Recovered: now able to %s\n", e.Reason)
 		default:
 			fmt.Fprintf(w, "%s %s\n", verbs[e.Action], object)
 		}

@@ -63,7 +63,7 @@ func (r *eventReporter) writeSummary() error {
 	}
 	for _, group := range slices.Sorted(maps.Keys(r.skipped)) {
 		if n := r.skipped[group] - maxListedPerReason; n > 0 {
-			r.writeEvent(migrate.Event{Reason: fmt.Sprintf("and %d more of kind %s (-v lists all)", n, group)})
+			r.writeEvent(migrate.Event{Reason: fmt.Sprintf("and %d more of kind %s (use -v to list all)", n, group)})
 		}
 	}
 	all := 0
@@ -72,9 +72,9 @@ func (r *eventReporter) writeSummary() error {
 		all += r.copied[kind]
 		parts = append(parts, fmt.Sprintf("%s %d", kind, r.copied[kind]))
 	}
-	text := "Nothing to copy: the new cluster has everything"
+	text := "Nothing to copy: the new cluster is up to date"
 	if len(r.skipped) > 0 {
-		text = "Nothing to copy, but the objects above were left: the clusters differ in them"
+		text = "Nothing to copy, but the skipped objects above still differ between the clusters"
 	}
 	if all > 0 {
 		text = fmt.Sprintf("%s %s: %s", r.verb, cli.Pluralize(all, "object", "objects"), strings.Join(parts, ", "))

@@ -39,29 +39,29 @@ func NewLogsCommand(f *cli.Factory) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:        "logs [options] NODE...",
 		SuggestFor: []string{"log"},
-		Short:      "Follow the logs of several agents",
-		Long: `Follow the logs of the agents of one or more nodes until Ctrl-C, each line with the
-name of its node. After an agent has restarted, its log is followed again. No leader is
-needed.
+		Short:      "Stream logs from multiple agents",
+		Long: `Stream the agent logs of one or more nodes until you press Ctrl-C. Each line is
+prefixed with its node name. If an agent restarts, its stream resumes
+automatically. The command works even if the cluster has no leader.
 
-The queried agent passes on the logs of nodes with "remote_acts": true in their
-configuration. The HTTP API of other agents must be reachable from here. It is expected
-at the node's address, with the port of the queried agent. Agents that cannot be reached
-are reported, and the others followed.`,
+The queried agent relays the logs of nodes that have "remote_operations": true in
+their configuration. For other nodes, the command connects directly to the HTTP
+API, using the node's address and the queried agent's port. Unreachable agents
+are reported and skipped.`,
 		Example: `ctl logs s1 s2 s3
 ctl logs -log-level debug n1
 ctl logs -log-json s1 s2 | jq 'select(."@level" == "error")'`,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if len(args) == 0 {
-				return cli.Usagef(cmd, "at least one node name is required; `ctl members` lists them")
+				return cli.Usagef(cmd, "at least one node name is required; run `ctl members` to list the nodes")
 			}
 			ctx, stop := signal.NotifyContext(cmd.Context(), os.Interrupt, syscall.SIGTERM)
 			defer stop()
 			return l.runLogs(ctx, args)
 		},
 	}
-	cmd.Flags().StringVar(&l.level, "log-level", "INFO", "lowest `LEVEL` to show: trace, debug, info, warn or error")
-	cmd.Flags().BoolVar(&l.json, "log-json", false, `show every line as a JSON object, with the node as "@node"`)
+	cmd.Flags().StringVar(&l.level, "log-level", "INFO", "minimum log `LEVEL`: trace, debug, info, warn or error")
+	cmd.Flags().BoolVar(&l.json, "log-json", false, `print each line as a JSON object, with the node name in "@node"`)
 	l.conn = f.Connect(cmd)
 	cmd.ValidArgsFunction = l.conn.Complete(agentconn.MemberNames, -1)
 	cli.UseDetailedExitCodes(cmd)
@@ -75,7 +75,7 @@ func (l *logsOptions) runLogs(ctx context.Context, names []string) error {
 	}
 	queried, err := l.conn.AgentAt(ctx, "")
 	if err != nil {
-		return cli.Failf("Error reading the settings of the agent: %w", err)
+		return cli.Failf("Error reading the agent configuration: %w", err)
 	}
 	members, err := client.Agent().Members(false)
 	if err != nil {
@@ -86,7 +86,7 @@ func (l *logsOptions) runLogs(ctx context.Context, names []string) error {
 	for _, name := range names {
 		i := slices.IndexFunc(members, func(m *api.AgentMember) bool { return strings.EqualFold(m.Name, name) })
 		if i < 0 {
-			return cli.FailKindf(failure.NotFound, "Node %q does not exist. `ctl members` lists all nodes.", name)
+			return cli.FailKindf(failure.NotFound, "Node %q not found. Run `ctl members` to list all nodes.", name)
 		}
 		node := &api.Node{Node: members[i].Name, Address: members[i].Addr}
 		if !slices.ContainsFunc(nodes, func(n *api.Node) bool { return n.Node == node.Node }) {
@@ -102,7 +102,7 @@ func (l *logsOptions) runLogs(ctx context.Context, names []string) error {
 				err = l.streamAgentLog(ctx, agent, width)
 			}
 			if ctx.Err() == nil {
-				l.printNodeNotice(node.Node, "not followed: %v", err)
+				l.printNodeNotice(node.Node, "cannot stream logs: %v", err)
 			}
 		})
 	}
@@ -125,7 +125,7 @@ func (l *logsOptions) streamAgentLog(ctx context.Context, agent *agentconn.Agent
 		}
 		if err == nil {
 			if disconnected {
-				l.printNodeNotice(agent.Node, "connected again")
+				l.printNodeNotice(agent.Node, "reconnected")
 			}
 			disconnected = false
 			err = l.copyLinesWithNodeName(resp.Body, agent.Node, nameWidth)
@@ -134,9 +134,9 @@ func (l *logsOptions) streamAgentLog(ctx context.Context, agent *agentconn.Agent
 		switch status, ok := errors.AsType[api.StatusError](err); {
 		case disconnected || ctx.Err() != nil:
 		case ok:
-			l.printNodeNotice(agent.Node, "no log: %s; waiting for the agent", status.Body)
+			l.printNodeNotice(agent.Node, "logs unavailable: %s; waiting for the agent", status.Body)
 		default:
-			l.printNodeNotice(agent.Node, "the log stream ended (%v); waiting for the agent", err)
+			l.printNodeNotice(agent.Node, "log stream closed (%v); waiting for the agent", err)
 		}
 		disconnected = true
 	}

@@ -61,7 +61,7 @@ func TestLogsOfTwoAgentsThatRestart(t *testing.T) {
 	if want := []string{"", "n1     [INFO] a", "other  [INFO] b"}; !slices.Equal(lines, want) || got.Code != 0 {
 		t.Errorf("lines %q and code %d, want %q and 0", lines, got.Code, want)
 	}
-	if want := "n1: the log stream ended (EOF); waiting for the agent\n"; !strings.Contains(got.Err, want) {
+	if want := "n1: log stream closed (EOF); waiting for the agent\n"; !strings.Contains(got.Err, want) {
 		t.Errorf("standard error %q, want it to contain %q", got.Err, want)
 	}
 }
@@ -75,11 +75,11 @@ func TestLogs(t *testing.T) {
 	clitest.Check(t, NewLogsCommand, []clitest.Case{
 		{
 			Name: "a refused request is not repeated", Args: "logs -log-level=loud n1", Responses: n1, Code: 1,
-			Err: "n1: not followed: Unexpected response code: 400 (Unknown log level: loud)\n",
+			Err: "n1: cannot stream logs: Unexpected response code: 400 (Unknown log level: loud)\n",
 		},
-		{Name: "an agent that cannot be reached", Args: "logs other", Responses: n1, Code: 1, Err: "other: not followed: agent n1 is of a version that does not pass requests on to other nodes: query a newer agent, or run this command on node other (the agent of node other cannot be reached at http://127.0.0.2:"},
-		{Name: "no such node", Args: "logs n1 x", Responses: n1, Code: 13, Err: "Node \"x\" does not exist. `ctl members` lists all nodes.\n"},
-		{Name: "no name", Args: "logs", Code: 1, Err: "at least one node name is required; `ctl members` lists them\n"},
+		{Name: "an agent that cannot be reached", Args: "logs other", Responses: n1, Code: 1, Err: "other: cannot stream logs: agent n1 runs a version that cannot forward requests to other nodes; connect to a newer agent, or run this command on node other (the agent on node other is unreachable at http://127.0.0.2:"},
+		{Name: "no such node", Args: "logs n1 x", Responses: n1, Code: 13, Err: "Node \"x\" not found. Run `ctl members` to list all nodes.\n"},
+		{Name: "no name", Args: "logs", Code: 1, Err: "at least one node name is required; run `ctl members` to list the nodes\n"},
 	})
 }
 
@@ -108,7 +108,7 @@ func TestLogOfANodeThatRestarts(t *testing.T) {
 	srv := httptest.NewServer(mux)
 	t.Cleanup(srv.Close)
 	got := clitest.DoContext(ctx, NewLogsCommand, clitest.Run{Args: []string{"logs", "-http-addr=" + srv.URL, "other"}})
-	if got.Code != 0 || got.Out != "other  [INFO] a\n" || !strings.Contains(got.Err, "other: no log: the agent of node other does not run; waiting for the agent\nother: connected again\n") {
+	if got.Code != 0 || got.Out != "other  [INFO] a\n" || !strings.Contains(got.Err, "other: logs unavailable: the agent of node other does not run; waiting for the agent\nother: reconnected\n") {
 		t.Errorf("got %+v, want the line after two requests", got)
 	}
 }

@@ -26,9 +26,9 @@ func NewCommand(f *cli.Factory) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:        "monitor [options]",
 		SuggestFor: []string{"log"},
-		Short:      "Stream the agent's log",
-		Long: `Stream the agent's log until Ctrl-C. The level may be more detailed than that of the
-agent's own log.`,
+		Short:      "Stream logs from an agent",
+		Long: `Stream logs from an agent until you press Ctrl-C. You can choose a more verbose
+log level than the one the agent is configured with.`,
 		Example: `ctl monitor
 ctl monitor -log-level debug
 ctl monitor -log-json | jq .`,
@@ -39,8 +39,8 @@ ctl monitor -log-json | jq .`,
 			return o.runMonitor(ctx)
 		},
 	}
-	cmd.Flags().StringVar(&o.level, "log-level", "INFO", "lowest `LEVEL` to show: trace, debug, info, warn or error")
-	cmd.Flags().BoolVar(&o.json, "log-json", false, "show every line as a JSON object")
+	cmd.Flags().StringVar(&o.level, "log-level", "INFO", "minimum log `LEVEL`: trace, debug, info, warn or error")
+	cmd.Flags().BoolVar(&o.json, "log-json", false, "print each line as a JSON object")
 	o.conn = f.Connect(cmd)
 	return cmd
 }
@@ -79,7 +79,7 @@ func (o *monitorOptions) runMonitor(ctx context.Context) error {
 				if ctx.Err() != nil {
 					return nil
 				}
-				return cli.Failf("The agent ended the log stream: it was stopped or the connection was lost.")
+				return cli.Failf("The log stream was closed: the agent stopped or the connection was lost.")
 			}
 			if _, err := fmt.Fprintln(o.f.Streams.Out, line); err != nil {
 				return fmt.Errorf("write log line: %w", err)

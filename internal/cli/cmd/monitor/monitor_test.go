@@ -13,7 +13,7 @@ import (
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
 func TestMonitor(t *testing.T) {
-	const ended = "The agent ended the log stream: "
+	const ended = "The log stream was closed: "
 	lines := "2026-11-23 [INFO] a\n\n2026-11-23 [INFO] b\n"
 	clitest.Check(t, NewCommand, []clitest.Case{
 		{

@@ -53,10 +53,10 @@ func connectToAnyServer(ctx context.Context, urls []string, conf *tls.Config, to
 		}
 		errs = append(errs, err)
 	}
-	return nil, cli.Failf("No server of the cluster answers: %w", errors.Join(errs...))
+	return nil, cli.Failf("cannot reach any server in the cluster: %w", errors.Join(errs...))
 }
 
-var errUnknownCA = errors.New("the certificate was not issued by the authority of the cluster")
+var errUnknownCA = errors.New("the certificate was not issued by the cluster CA")
 
 // pinnedCATLSConfig returns a TLS config that accepts only servers whose certificate was issued by the CA with the
 // SHA-256 hash caHash. The CA certificate must be in knownCAs or in the server's chain.
@@ -76,7 +76,7 @@ func pinnedCATLSConfig(caHash [sha256.Size]byte, knownCAs ...*x509.Certificate) 
 					return fmt.Errorf("%w: %w", errUnknownCA, err)
 				}
 				if !slices.ContainsFunc(leaf.DNSNames, func(name string) bool { return strings.HasPrefix(name, string(certgen.Server)+".") }) {
-					return errors.New("the certificate is not that of a server")
+					return errors.New("the certificate is not a server certificate")
 				}
 				return nil
 			}
@@ -93,7 +93,7 @@ func (a *apiClient) fetchGossipKey(ctx context.Context) (string, error) {
 	}
 	localOnly := client.Options{Query: url.Values{"local-only": {""}}}
 	if _, err := a.Get(ctx, "/v1/operator/keyring", localOnly, &rings); err != nil {
-		return "", cli.Failf("Error reading the gossip key: %w", err)
+		return "", cli.Failf("Error reading the gossip encryption key: %w", err)
 	}
 	key, agents := "", 0
 	for _, r := range rings {
@@ -104,7 +104,7 @@ func (a *apiClient) fetchGossipKey(ctx context.Context) (string, error) {
 		}
 	}
 	if key == "" {
-		return "", cli.Failf("No agent has reported a gossip key: is the cluster encrypted?")
+		return "", cli.Failf("no agent reported a gossip encryption key; check that gossip encryption is enabled")
 	}
 	return key, nil
 }
@@ -127,7 +127,7 @@ func (a *apiClient) ensureAgentToken(ctx context.Context, datacenter, nodeName s
 	}
 	var all []aclToken
 	if _, err := a.Get(ctx, "/v1/acl/tokens", client.Options{}, &all); err != nil {
-		return "", cli.Failf("Error reading the tokens of agents: %w", err)
+		return "", cli.Failf("Error listing agent tokens: %w", err)
 	}
 	for _, t := range all {
 		// The description is not enough: a token for another purpose or datacenter may have it, and the host gets the

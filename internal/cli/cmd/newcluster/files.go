@@ -195,7 +195,7 @@ func issueHostCertificate(ca *certgen.CA, datacenter string, m hostSpec) (fileSe
 	}
 	cert, key, err := ca.Issue(o)
 	if err != nil {
-		return nil, fmt.Errorf("certificate of %s: %w", m.Name, err)
+		return nil, fmt.Errorf("issue certificate for %s: %w", m.Name, err)
 	}
 	return fileSet{caFile: ca.CertPEM, certFile: slices.Concat(cert, ca.CertPEM), keyFile: key}, nil
 }
@@ -286,7 +286,7 @@ func (f fileSet) topLevelNames() []string {
 func (f fileSet) validatePaths() error {
 	for name := range f {
 		if _, err := filepath.Localize(name); err != nil || name == "." || strings.ContainsFunc(name, unicode.IsControl) {
-			return fmt.Errorf("the file name %q is not a path inside the directory", name)
+			return fmt.Errorf("file name %q is not a path inside the directory", name)
 		}
 	}
 	return nil

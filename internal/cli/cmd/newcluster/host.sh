@@ -1,6 +1,6 @@
 #!/bin/sh
-# Installs the agent of one machine and starts it. Run it as root on that machine. It can be
-# repeated: an agent that runs loads new certificates and tokens without a restart.
+# Installs and starts the agent on one host. Run it as root on that host. It is safe to run
+# again: a running agent loads new certificates and tokens without a restart.
 set -eu
 cd "$(dirname "$0")"
 name=$(cat name)
@@ -9,21 +9,21 @@ fail() {
   exit 1
 }
 [ "$(id -u)" = 0 ] || fail "run install.sh as root"
-PATH=$PATH:/usr/local/bin:/usr/sbin:/sbin # sudo and su may remove them
+PATH=$PATH:/usr/local/bin:/usr/sbin:/sbin # sudo and su can drop these from PATH
 
 authority=/etc/ctl.d/tls/authority.pem
 if [ -n "$(ls -A /var/lib/ctl 2>/dev/null)" ] && [ "$(cat ctl.d/tls/authority.pem)" != "$(cat $authority 2>/dev/null)" ]; then
-  fail "this machine has an agent of another cluster. If you do not need its data, stop it, delete /etc/ctl.d and /var/lib/ctl, and repeat this"
+  fail "this host already has an agent from a different cluster. If you do not need its data, stop the agent, delete /etc/ctl.d and /var/lib/ctl, and try again"
 fi
 
 if ! program=$(command -v ctl); then
   copy=${CTL:-./ctl}
-  [ -f "$copy" ] || fail "this machine has no ctl: install it and repeat this"
+  [ -f "$copy" ] || fail "ctl is not installed on this host; install it and try again"
   program=/usr/local/bin/ctl
-  install -D -m 755 "$copy" "$program" # before it is tried: programs may be forbidden in the directory of the copy
+  install -D -m 755 "$copy" "$program" # install before testing it: the source directory might be mounted noexec
   "$program" version >/dev/null 2>&1 || {
     rm "$program"
-    fail "this machine has no ctl, and the one of your machine does not run here: install ctl and repeat this"
+    fail "ctl is not installed on this host, and the copied binary does not run here; install ctl and try again"
   }
 fi
 
@@ -41,10 +41,10 @@ install -d -o ctl -g ctl -m 750 /var/lib/ctl
 for file in ctl.d/*.json ctl.d/tls/*.pem; do
   install -o root -g ctl -m 640 "$file" "/etc/$file"
 done
-"$program" validate -quiet /etc/ctl.d || fail "the files in /etc/ctl.d are not valid, and the agent has not loaded them"
+"$program" validate -quiet /etc/ctl.d || fail "the configuration in /etc/ctl.d is invalid and was not loaded"
 
 if [ ! -d /run/systemd/system ]; then
-  echo "$name: installed. This machine has no systemd: run as the user ctl: $program agent -config-dir=/etc/ctl.d"
+  echo "$name: installed. systemd was not found, so start the agent yourself as user ctl: $program agent -config-dir=/etc/ctl.d"
   exit
 fi
 if ! systemctl cat ctl.service >/dev/null 2>&1; then
@@ -53,4 +53,4 @@ if ! systemctl cat ctl.service >/dev/null 2>&1; then
 fi
 systemctl enable --quiet ctl
 systemctl reload-or-restart ctl
-echo "$name: installed, and the agent runs"
+echo "$name: installed; the agent is running"

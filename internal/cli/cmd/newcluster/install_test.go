@@ -70,7 +70,7 @@ func checkCopyScript(t *testing.T, login string) {
 		t.Errorf("output %q, want %q", &out, want)
 	}
 	if want := "install.sh: server1 cannot be reached with ssh 10.0.0.1\n" +
-		"install.sh: not installed: server1 server3. Correct the cause, and run install.sh server1 server3\n"; err == nil || failures.String() != want {
+		"install.sh: installation failed on: server1 server3. Fix the problem, then run install.sh server1 server3\n"; err == nil || failures.String() != want {
 		t.Errorf("%v, %q, want a failure and %q", err, &failures, want)
 	}
 	if leftovers, err := filepath.Glob(filepath.Join(remote, "tmp*")); len(leftovers) > 0 || err != nil {

@@ -64,7 +64,7 @@ func parseInvitation(text string) (*invitation, error) {
 	b, err := base64.RawURLEncoding.DecodeString(strings.TrimSpace(text))
 	end := len(b) - crc32.Size
 	if err != nil || end < binary.Size(invitationHeader{}) || crc32.ChecksumIEEE(b[:end]) != binary.BigEndian.Uint32(b[end:]) {
-		return nil, cli.Failf("The invitation is damaged or incomplete: copy the whole word after -join that `ctl init -add` has printed")
+		return nil, cli.Failf("The invitation is damaged or incomplete. Copy the entire -join value printed by `ctl init -add`")
 	}
 	i := &invitation{}
 	n, err := binary.Decode(b, binary.BigEndian, &i.invitationHeader)
@@ -73,7 +73,7 @@ func parseInvitation(text string) (*invitation, error) {
 	}
 	words := strings.Fields(string(b[n:end]))
 	if len(words) < 2 {
-		return nil, cli.Failf("The invitation contains no server: create another one with `ctl init -add`")
+		return nil, cli.Failf("The invitation contains no server address. Create a new one with `ctl init -add`")
 	}
 	i.hostName, i.urls = words[0], words[1:]
 	return i, nil
@@ -128,23 +128,25 @@ func (i *invitation) redeemAndWriteFiles(ctx context.Context, dir string) error 
 	}
 	content, err := a.RedeemInvitation(ctx, i.kvKeySuffix())
 	if client.StatusCode(err) == http.StatusNotFound {
-		return cli.Failf("The invitation of %s has been used, or has expired. Create another one with `ctl init -add`. If you do not know who used it, delete the token \"Agent %[1]s\" and rotate the gossip key first", i.hostName)
+		return cli.Failf("The invitation for %s has been used or has expired. Create a new one with `ctl init -add`. If you "+
+			"do not know who used it, first delete the token \"Agent %[1]s\" and rotate the gossip encryption key", i.hostName)
 	} else if err != nil {
-		return cli.Failf("Error reading the files of %s: %w", i.hostName, err)
+		return cli.Failf("Error fetching the files for %s: %w", i.hostName, err)
 	}
 	aead, err := i.newAEAD()
 	if err != nil {
 		return err
 	}
 	if content, err = aead.Open(nil, nil, content, nil); err != nil {
-		return cli.Failf("The cluster has other files for %s than those of the invitation: create another one with `ctl init -add`", i.hostName)
+		return cli.Failf("The invitation does not match: the cluster has other files stored for %s. Create a new invitation "+
+			"with `ctl init -add`", i.hostName)
 	}
 	all := fileSet{}
 	if err := json.Unmarshal(content, &all); err != nil {
 		return err
 	}
 	if err := all.writeToEmptyDir(dir); err != nil {
-		return cli.Failf("The files of %s could not be written: %w. Create another invitation with `ctl init -add`", i.hostName, err)
+		return cli.Failf("Error writing the files for %s: %w. Create a new invitation with `ctl init -add`", i.hostName, err)
 	}
 	return nil
 }
@@ -162,11 +164,12 @@ func (o *initOptions) installFromInvitation(ctx context.Context, args []string) 
 	if len(args) > 0 {
 		return o.saveInvitationFiles(ctx, i, args[0])
 	}
-	if ok, err := o.change.Begin("install the agent of %s on this machine", i.hostName); !ok {
+	if ok, err := o.change.Begin("install agent %s on this host", i.hostName); !ok {
 		return err
 	}
 	if runtime.GOOS != "linux" || os.Geteuid() != 0 {
-		return cli.Failf("Only root can install the agent, on Linux. Nothing was done: run the command as root, or give a directory for the files")
+		return cli.Failf("Installing the agent requires root on Linux. Nothing was changed. Run the command as root, or " +
+			"specify a directory to write the files to")
 	}
 	dir, err := os.MkdirTemp("", "ctl-join-") // mode 0700
 	if err != nil {
@@ -183,12 +186,12 @@ func (o *initOptions) installFromInvitation(ctx context.Context, args []string) 
 	cmd.Env = append(os.Environ(), "CTL="+binaryPath)
 	cmd.Stdout, cmd.Stderr = o.f.Streams.Err, o.f.Streams.Err
 	if err := cmd.Run(); err != nil {
-		return cli.Failf("The installation has failed: %w. The files of %s stay in %s: correct the cause, and run %s", err, i.hostName, dir, filepath.Join(dir, installFile))
+		return cli.Failf("Installation failed: %w. The files for %s are still in %s. Fix the problem, then run %s", err, i.hostName, dir, filepath.Join(dir, installFile))
 	}
 	if err := os.RemoveAll(dir); err != nil {
 		return err
 	}
-	return o.change.Record(i.hostName, "This machine is %s of the cluster.", i.hostName)
+	return o.change.Record(i.hostName, "Installed this host as cluster node %s.", i.hostName)
 }
 
 // saveInvitationFiles writes the files of an invitation into a directory.
@@ -196,13 +199,13 @@ func (o *initOptions) saveInvitationFiles(ctx context.Context, i *invitation, di
 	if empty, err := isMissingOrEmptyDir(dir); err != nil {
 		return err
 	} else if !empty {
-		return cli.Failf("%s is not empty. Nothing was done: give another directory", dir)
+		return cli.Failf("%s is not empty. Nothing was written; choose a different directory", dir)
 	}
-	if ok, err := o.change.Begin("write the files of %s into %s", i.hostName, dir); !ok {
+	if ok, err := o.change.Begin("write the files for %s to %s", i.hostName, dir); !ok {
 		return err
 	}
 	if err := i.redeemAndWriteFiles(ctx, dir); err != nil {
 		return err
 	}
-	return o.change.Record(dir, "The files of %s are in %s. Install them as root: %s", i.hostName, dir, quotedInstallScriptPath(dir))
+	return o.change.Record(dir, "Wrote the files for %s to %s. To install them, run as root: %s", i.hostName, dir, quotedInstallScriptPath(dir))
 }

@@ -42,32 +42,35 @@ func NewCommand(f *cli.Factory) *cobra.Command {
 	o := &initOptions{f: f}
 	cmd := &cobra.Command{
 		Use:   "init [options] [DIR]",
-		Short: "Create the files of a secure cluster, or add a machine to it",
-		Long: `Create the files of a secure cluster in a new directory DIR: for each machine the
-configuration, certificates, the gossip key and tokens. Connections between machines are
-encrypted and authenticated, and requests without a token are refused. DIR/install.sh copies
-the files to the machines by ssh and starts the agents. DIR/README.md describes the files.
+		Short: "Set up a secure cluster or add hosts to it",
+		Long: `Generate the files for a secure cluster in a new directory, DIR. Each host gets
+its configuration, TLS certificates, the gossip encryption key and ACL tokens.
+Traffic between hosts is encrypted and authenticated, and requests without a
+token are denied. Run DIR/install.sh to copy the files to the hosts over SSH and
+start the agents. See DIR/README.md for a description of each file.
 
-A machine is written as [NAME=][USER@]HOST. HOST is an IP address or a host name, at which
-the other machines and ssh reach it.
+Specify each host as [NAME=][USER@]HOST, where HOST is an IP address or hostname
+that is reachable from the other hosts and over SSH.
 
-With -add the machines are added to the running cluster of DIR. For each one, the command
-prints an invitation, with which "ctl init -join" installs the agent on that machine
-without ssh. It can be used once, within an hour.`,
+Use -add to add hosts to the running cluster that was created from DIR. The
+command prints an invitation for each new host. To install the agent without
+SSH, run "ctl init -join" with the invitation on that host. An invitation can be
+used once and expires after one hour.`,
 		Example: `ctl init -servers 10.0.0.1,10.0.0.2,10.0.0.3 -clients web=10.0.0.4 my-cluster
 ctl init -add -clients db=10.0.0.5 my-cluster
-ctl init -join INVITATION       # on the new machine, as root
-ctl init -renew my-cluster      # new certificates`,
+ctl init -join INVITATION       # on the new host, as root
+ctl init -renew my-cluster      # renew the certificates`,
 		Args: cobra.ArbitraryArgs,
 		RunE: func(cmd *cobra.Command, args []string) error { return o.runInit(cmd, args) },
 	}
 	fl := cmd.Flags()
-	fl.StringSliceVar(&o.servers, "servers", nil, "`MACHINES` that are servers, separated by commas: one, three or five")
-	fl.StringSliceVar(&o.clients, "clients", nil, "`MACHINES` that are clients, separated by commas")
-	fl.StringVar(&o.datacenter, "datacenter", "dc1", "`NAME` of the new cluster's datacenter")
-	fl.BoolVar(&o.add, "add", false, "add the machines to the cluster of DIR, or replace them")
-	fl.StringVar(&o.join, "join", "", "install the agent of this machine with an `INVITATION`, @FILE with it, or - for standard input; with DIR, only write its files there")
-	fl.BoolVar(&o.renew, "renew", false, "create new certificates for all machines of DIR")
+	fl.StringSliceVar(&o.servers, "servers", nil, "comma-separated `HOSTS` to run servers on; use one, three or five")
+	fl.StringSliceVar(&o.clients, "clients", nil, "comma-separated `HOSTS` to run client agents on")
+	fl.StringVar(&o.datacenter, "datacenter", "dc1", "datacenter `NAME` for the new cluster")
+	fl.BoolVar(&o.add, "add", false, "add or replace hosts in the cluster defined in DIR")
+	fl.StringVar(&o.join, "join", "", "install the agent on this host from an `INVITATION`, @FILE, or - for stdin; with DIR, "+
+		"only write the files there")
+	fl.BoolVar(&o.renew, "renew", false, "renew the certificates for all hosts in DIR")
 	o.change = f.FileChange(cmd)
 	return cmd
 }
@@ -84,27 +87,27 @@ func (o *initOptions) runInit(cmd *cobra.Command, args []string) error {
 	case modes > 1:
 		return cli.Usagef(cmd, "-add, -join and -renew cannot be used together")
 	case len(args) > 1:
-		return cli.Usagef(cmd, "Too many arguments: give the machines with -servers and -clients, separated by commas, and one directory")
+		return cli.Usagef(cmd, "too many arguments; specify one directory, and pass hosts as comma-separated lists to -servers and -clients")
 	case o.join != "" && hasHosts:
-		return cli.Usagef(cmd, "-join needs no machines: the invitation is for one machine")
+		return cli.Usagef(cmd, "-join cannot be used with -servers or -clients; the invitation identifies the host")
 	case o.join != "":
 		return o.installFromInvitation(cmd.Context(), args)
 	case len(args) == 0:
-		return cli.Usagef(cmd, "The directory of the cluster's files is missing")
+		return cli.Usagef(cmd, "missing DIR argument; specify the directory for the cluster files")
 	case o.renew && hasHosts:
-		return cli.Usagef(cmd, "-renew creates certificates for all machines of the directory: remove -servers and -clients")
+		return cli.Usagef(cmd, "-renew applies to all hosts in the directory; remove -servers and -clients")
 	case o.renew:
 		return o.renewCertificates(args[0])
 	case o.add && !hasHosts:
-		return cli.Usagef(cmd, "-add needs machines: give them with -clients or -servers")
+		return cli.Usagef(cmd, "-add requires -clients or -servers")
 	case o.add && cmd.Flags().Changed("datacenter"):
-		return cli.Usagef(cmd, "-datacenter is for new clusters: remove it")
+		return cli.Usagef(cmd, "-datacenter cannot be used with -add; it applies only to new clusters")
 	case o.add:
 		return o.addHostsToRunningCluster(cmd.Context(), args[0])
 	case len(o.servers) == 0:
-		return cli.Usagef(cmd, "A cluster needs a server: give its address with -servers, or three, separated by commas")
+		return cli.Usagef(cmd, "a cluster requires at least one server; pass one address, or three separated by commas, to -servers")
 	case !datacenterNamePattern().MatchString(o.datacenter):
-		return cli.Usagef(cmd, "-datacenter %q cannot be part of a name in a certificate: use lower-case letters, digits and -", o.datacenter)
+		return cli.Usagef(cmd, "-datacenter %q is not valid in a certificate name; use only lowercase letters, digits and hyphens", o.datacenter)
 	default:
 		return o.createClusterDir(cmd.Context(), args[0])
 	}
@@ -114,16 +117,16 @@ func (o *initOptions) createClusterDir(ctx context.Context, dir string) error {
 	if empty, err := isMissingOrEmptyDir(dir); err != nil {
 		return err
 	} else if !empty {
-		return cli.Failf("%s is not empty. Nothing was written: give another directory, or -add to add machines to its cluster", dir)
+		return cli.Failf("%s is not empty. Nothing was written; choose a different directory, or use -add to add hosts to an existing cluster", dir)
 	}
 	c := &clusterSpec{Datacenter: o.datacenter}
 	if err := o.addHostsFromFlags(ctx, c); err != nil {
 		return err
 	}
 	if n := len(o.servers); n%2 == 0 {
-		fmt.Fprintf(o.f.Streams.Err, "Warning: %d servers tolerate no more failures than %d. Use one, three or five.\n", n, n-1)
+		fmt.Fprintf(o.f.Streams.Err, "Warning: %d servers have the same failure tolerance as %d. Use one, three or five.\n", n, n-1)
 	}
-	if ok, err := o.change.Begin("create the files of %s in %s", c, dir); !ok {
+	if ok, err := o.change.Begin("create the files for %s in %s", c, dir); !ok {
 		return err
 	}
 	ca, err := certgen.NewCA(certgen.CAOptions{
@@ -148,7 +151,7 @@ func (o *initOptions) createClusterDir(ctx context.Context, dir string) error {
 	if err := all.writeToEmptyDir(dir); err != nil {
 		return err
 	}
-	if err := o.change.Record(dir, "Created %s with the files of %s. The certificates are valid until %s.", dir, c, time.Now().Add(certValidity).Format(time.DateOnly)); err != nil {
+	if err := o.change.Record(dir, "Created %s with the files for %s. The certificates are valid until %s.", dir, c, time.Now().Add(certValidity).Format(time.DateOnly)); err != nil {
 		return err
 	}
 	fmt.Fprint(o.f.Streams.Err, formatNextSteps(dir, c))
@@ -167,7 +170,7 @@ func formatNextSteps(dir string, c *clusterSpec) string {
 		addresses.WriteString(" -http-addr " + shellquote.Quote(url))
 	}
 	return fmt.Sprintf(`
-Next, copy the files to the machines by ssh and start the agents, and give ctl a name for the cluster:
+Next, install and start the agents over SSH, then add a context for the cluster:
 
   %s
   %s context add %s%s -ca-file %s -token-file %s
@@ -226,7 +229,7 @@ func (o *initOptions) addHostsFromFlags(ctx context.Context, c *clusterSpec) err
 func loadClusterDir(dir string) (*clusterSpec, *certgen.CA, error) {
 	c, err := readClusterSpec(filepath.Join(dir, clusterFile))
 	if errors.Is(err, fs.ErrNotExist) {
-		return nil, nil, cli.Failf("%s does not contain the files of a cluster: %w. Create them with `ctl init -servers`", dir, err)
+		return nil, nil, cli.Failf("%s is not a cluster directory: %w. Create one with `ctl init -servers`", dir, err)
 	}
 	if err != nil {
 		return nil, nil, err
@@ -261,11 +264,11 @@ func (o *initOptions) renewCertificates(dir string) error {
 		if err := hostFiles.writeFilesToDir(filepath.Join(dir, hostDir(m.Name))); err != nil {
 			return err
 		}
-		if err := o.change.Record(m.Name, "%s has a new certificate.", m.Name); err != nil {
+		if err := o.change.Record(m.Name, "Renewed the certificate for %s.", m.Name); err != nil {
 			return err
 		}
 	}
-	fmt.Fprintf(o.f.Streams.Err, "\nInstall them, which interrupts no connection: %s\n", installCommand(dir))
+	fmt.Fprintf(o.f.Streams.Err, "\nTo install the new certificates without interrupting connections, run: %s\n", installCommand(dir))
 	return nil
 }
 
@@ -285,7 +288,7 @@ func (o *initOptions) addHostsToRunningCluster(ctx context.Context, dir string) 
 			added = append(added, m)
 		}
 	}
-	if ok, err := o.change.Begin("add %s to the cluster of %s", &clusterSpec{Hosts: added}, dir); !ok {
+	if ok, err := o.change.Begin("add %s to the cluster defined in %s", &clusterSpec{Hosts: added}, dir); !ok {
 		return err
 	}
 	tokenFile := filepath.Join(dir, managementTokenFile)
@@ -299,7 +302,7 @@ func (o *initOptions) addHostsToRunningCluster(ctx context.Context, dir string) 
 	}
 	_, err = server.Get(ctx, "/v1/acl/token/self", client.Options{}, nil)
 	if client.StatusCode(err) == http.StatusForbidden {
-		return cli.Failf("The cluster does not know the token in %s: %w. Write the secret of a management token into the file", tokenFile, err)
+		return cli.Failf("The cluster rejected the token in %s: %w. Write the SecretID of a management token to that file", tokenFile, err)
 	} else if err != nil {
 		return err
 	}
@@ -331,9 +334,9 @@ func (o *initOptions) addHostsToRunningCluster(ctx context.Context, dir string) 
 		if err != nil {
 			return err
 		}
-		err = o.change.Record(m.Name, `Created the files of %s. Install them by ssh:
+		err = o.change.Record(m.Name, `Created the files for %s. Install them over SSH:
   %s %s
-or run this on %s as root, within an hour:
+or run this as root on %s within one hour:
   ctl init -join %s`, m.Name, installCommand(dir), m.Name, m.Name, invitation)
 		if err != nil {
 			return err

@@ -164,27 +164,27 @@ func TestInvalidArguments(t *testing.T) {
 	t.Parallel()
 	full, _ := createTestCluster(t, "-servers", "10.0.0.1")
 	for _, c := range []struct{ args, want string }{
-		{"", "The directory of the cluster's files is missing"},
-		{"x", "A cluster needs a server: give its address with -servers"},
-		{"-servers 10.0.0.1 10.0.0.2 x", "Too many arguments: give the machines with -servers"},
+		{"", "missing DIR argument"},
+		{"x", "a cluster requires at least one server; pass one address"},
+		{"-servers 10.0.0.1 10.0.0.2 x", "too many arguments; specify one directory, and pass hosts"},
 		{"-servers 10.0.0.1 " + full, full + " is not empty. Nothing was written"},
 		{"-servers 10.0.0.1,10.0.0.1 x", "-servers: server1 and server2 have the same address, 10.0.0.1"},
-		{"-servers a=10.0.0.1 -clients a=10.0.0.2 x", "-clients: two machines have the name a"},
+		{"-servers a=10.0.0.1 -clients a=10.0.0.2 x", "-clients: two hosts are named a"},
 		{"-servers 10.0.0.1 -clients server=10.0.0.2 x", `-clients: the name "server" identifies a server`},
-		{"-servers A=10.0.0.1 x", `-servers: "A" cannot be the name of a machine`},
-		{"-servers =10.0.0.1 x", `-servers: "" cannot be the name of a machine`},
-		{"-servers a=-oProxyCommand=x x", `-servers: "a=-oProxyCommand=x" is not a machine`},
-		{"-servers 10.0.0.1,, x", `-servers: "" is not a machine`},
-		{"-servers 0.0.0.0 x", "-servers: 0.0.0.0 is not the address of a machine"},
-		{"-servers 127.0.0.1 -clients 10.0.0.2 x", "server1 has the address 127.0.0.1, at which other machines cannot reach it"},
-		{"-servers localhost x", "-servers: localhost has only the address "},
-		{"-servers 10.0.0.1 -datacenter D_1 x", `-datacenter "D_1" cannot be part of a name in a certificate`},
-		{"-add " + full, "-add needs machines"},
+		{"-servers A=10.0.0.1 x", `-servers: invalid node name "A"`},
+		{"-servers =10.0.0.1 x", `-servers: invalid node name ""`},
+		{"-servers a=-oProxyCommand=x x", `-servers: invalid host "a=-oProxyCommand=x"`},
+		{"-servers 10.0.0.1,, x", `-servers: invalid host ""`},
+		{"-servers 0.0.0.0 x", "-servers: 0.0.0.0 is not a valid host address"},
+		{"-servers 127.0.0.1 -clients 10.0.0.2 x", "server1 has the loopback address 127.0.0.1, which other hosts cannot reach"},
+		{"-servers localhost x", "-servers: localhost resolves only to the local address "},
+		{"-servers 10.0.0.1 -datacenter D_1 x", `-datacenter "D_1" is not valid in a certificate name`},
+		{"-add " + full, "-add requires -clients or -servers"},
 		{"-add -renew " + full, "-add, -join and -renew cannot be used together"},
-		{"-add -clients 10.0.0.2 x", "x does not contain the files of a cluster"},
-		{"-add -clients server1=10.0.0.2 " + full, "-clients: the cluster has a machine server1 with the other role"},
+		{"-add -clients 10.0.0.2 x", "x is not a cluster directory"},
+		{"-add -clients server1=10.0.0.2 " + full, "-clients: the cluster already has a host named server1 with a different role"},
 		{"-join x", "The invitation is damaged or incomplete"},
-		{"-renew -clients 10.0.0.2 " + full, "-renew creates certificates for all machines"},
+		{"-renew -clients 10.0.0.2 " + full, "-renew applies to all hosts"},
 	} {
 		if got := runInitCommand(t, strings.Fields(c.args)...); got.Code != 1 || !strings.HasPrefix(got.Err, c.want) || got.Out != "" {
 			t.Errorf("ctl init %s: exit code %d, %q, %q, want 1 and %q", c.args, got.Code, got.Out, got.Err, c.want)
@@ -198,10 +198,10 @@ func TestInvalidArguments(t *testing.T) {
 func TestEvenNumberOfServers(t *testing.T) {
 	t.Parallel()
 	got := runInitCommand(t, "-dry-run", "-servers", "10.0.0.1,10.0.0.2", "x")
-	if want := "Warning: 2 servers tolerate no more failures than 1."; !strings.HasPrefix(got.Err, want) || got.Code != 0 {
+	if want := "Warning: 2 servers have the same failure tolerance as 1."; !strings.HasPrefix(got.Err, want) || got.Code != 0 {
 		t.Errorf("exit code %d, %q, want 0 and %q", got.Code, got.Err, want)
 	}
-	if want := "Dry run, nothing was changed. Would create the files of 2 servers in x\n"; got.Out != want {
+	if want := "Dry run, nothing was changed. Would create the files for 2 servers in x\n"; got.Out != want {
 		t.Errorf("output %q, want %q", got.Out, want)
 	}
 }
@@ -225,8 +225,8 @@ func TestOnlyServersOfTheCAAreTrusted(t *testing.T) {
 		wantErr string
 	}{
 		{"a server", cas[0], certgen.Server, ""},
-		{"a client", cas[0], certgen.Client, "the certificate is not that of a server"},
-		{"another cluster", cas[1], certgen.Server, "the certificate was not issued by the authority of the cluster"},
+		{"a client", cas[0], certgen.Client, "the certificate is not a server certificate"},
+		{"another cluster", cas[1], certgen.Server, "the certificate was not issued by the cluster CA"},
 	} {
 		cert, key, err := c.ca.Issue(certgen.Options{Role: c.role, Datacenter: "dc1", Domain: domain, Validity: time.Hour})
 		if err != nil {

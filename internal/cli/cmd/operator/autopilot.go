@@ -24,7 +24,8 @@ func newAutopilotGetConfigCommand(f *cli.Factory) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "get-config [options]",
 		Short: "Show the autopilot configuration",
-		Long:  "Show the autopilot configuration: how the leader removes failed servers, judges the\nhealth of servers and promotes new ones to voters.",
+		Long: "Show the autopilot configuration, which controls how the leader removes failed\n" +
+			"servers, evaluates server health and promotes new servers to voters.",
 		Example: `ctl operator autopilot get-config
 ctl operator autopilot get-config -format json`,
 		Args: cli.NoArguments,
@@ -113,9 +114,10 @@ func newAutopilotSetConfigCommand(f *cli.Factory) *cobra.Command {
 	o := &setConfigOptions{}
 	cmd := &cobra.Command{
 		Use:   "set-config [options]",
-		Short: "Change the autopilot configuration",
-		Long: `Change the autopilot configuration. Settings without an option keep their values. The
-change is refused if the configuration was changed at the same time.`,
+		Short: "Update the autopilot configuration",
+		Long: `Update the autopilot configuration. Settings that you omit keep their current
+values. The update fails if another client changes the configuration at the same
+time.`,
 		Example: `ctl operator autopilot set-config -cleanup-dead-servers=false
 ctl operator autopilot set-config -min-quorum=3 -last-contact-threshold=500ms`,
 		Args: cli.NoArguments,
@@ -123,10 +125,12 @@ ctl operator autopilot set-config -min-quorum=3 -last-contact-threshold=500ms`,
 	}
 	flags := cmd.Flags()
 	flags.BoolVar(&o.cleanup, "cleanup-dead-servers", false, "remove failed servers if enough healthy ones remain")
-	flags.DurationVar(&o.lastContact, "last-contact-threshold", 0, "a server is unhealthy after this `TIME` without contact to the leader")
-	flags.Uint64Var(&o.maxTrailing, "max-trailing-logs", 0, "a server is unhealthy if it is more than this `NUMBER` of log entries behind")
-	flags.UintVar(&o.minQuorum, "min-quorum", 0, "never remove failed servers if fewer than this `NUMBER` of voters would remain")
-	flags.DurationVar(&o.stabilization, "server-stabilization-time", 0, "a new server becomes a voter after being healthy for this `TIME`")
+	flags.DurationVar(&o.lastContact, "last-contact-threshold", 0, "maximum `DURATION` without leader contact before a server "+
+		"is considered unhealthy")
+	flags.Uint64Var(&o.maxTrailing, "max-trailing-logs", 0, "maximum `NUMBER` of log entries a server can lag behind before "+
+		"it is considered unhealthy")
+	flags.UintVar(&o.minQuorum, "min-quorum", 0, "minimum `NUMBER` of voters to keep when removing failed servers")
+	flags.DurationVar(&o.stabilization, "server-stabilization-time", 0, "`DURATION` a new server must be healthy before it becomes a voter")
 	flags.StringVar(&o.zoneTag, "redundancy-zone-tag", "", "accepted for compatibility; `TAG` has no effect")
 	flags.BoolVar(&o.noMigration, "disable-upgrade-migration", false, "accepted for compatibility; has no effect")
 	flags.StringVar(&o.versionTag, "upgrade-version-tag", "", "accepted for compatibility; `TAG` has no effect")
@@ -140,7 +144,7 @@ func (o *setConfigOptions) runSetConfig(cmd *cobra.Command) error {
 	if err != nil {
 		return err
 	}
-	if ok, err := o.change.Begin("change the autopilot configuration"); !ok {
+	if ok, err := o.change.Begin("update the autopilot configuration"); !ok {
 		return err
 	}
 	// The update is a check-and-set, so the configuration must be read from the leader.
@@ -187,8 +191,8 @@ func newAutopilotStateCommand(f *cli.Factory) *cobra.Command {
 	)
 	cmd := &cobra.Command{
 		Use:   "state [options]",
-		Short: "Show the health of the servers",
-		Long:  "Show the health of every server as the leader sees it, and how many may fail.",
+		Short: "Show server health and failure tolerance",
+		Long:  "Show the health of each server as seen by the leader, and the cluster's failure\ntolerance.",
 		Example: `ctl operator autopilot state
 ctl operator autopilot state -format json`,
 		Args: cli.NoArguments,

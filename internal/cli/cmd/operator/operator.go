@@ -11,14 +11,14 @@ import (
 
 // NewCommand returns `ctl operator` with its subcommands.
 func NewCommand(f *cli.Factory) *cobra.Command {
-	return cli.Group("operator", "Manage the servers", `ctl operator raft list-peers
+	return cli.Group("operator", "Manage Raft peers, autopilot and replication", `ctl operator raft list-peers
 ctl operator autopilot state
 ctl operator raft transfer-leader`,
 		cli.Group("raft", "Manage the Raft configuration", `ctl operator raft list-peers
 ctl operator raft transfer-leader
 ctl operator raft remove-peer -address 10.0.0.3:8300`,
 			newListPeersCommand(f), newRemovePeerCommand(f), newTransferLeaderCommand(f)),
-		cli.Group("autopilot", "Show and configure the automatic management of servers",
+		cli.Group("autopilot", "Inspect and configure autopilot",
 			`ctl operator autopilot state
 ctl operator autopilot get-config
 ctl operator autopilot set-config -cleanup-dead-servers=false`,
@@ -26,7 +26,7 @@ ctl operator autopilot set-config -cleanup-dead-servers=false`,
 		cli.Group("replication", "Manage replication from other datacenters", `ctl operator replication accept -dry-run dc1
 ctl operator replication accept -datacenter dc2 -yes dc1`,
 			newReplicationAcceptCommand(f)),
-		cli.Group("usage", "See how much is registered", `ctl operator usage instances
+		cli.Group("usage", "Show catalog usage statistics", `ctl operator usage instances
 ctl operator usage instances -all-datacenters`,
 			newUsageInstancesCommand(f)),
 	)

@@ -69,8 +69,8 @@ func TestRaft(t *testing.T) {
 			Responses: responses{"DELETE /v1/operator/raft/peer?id=x": {Status: 500, Body: `id "x" was not found in the Raft configuration`}},
 			Err:       "Error removing peer: Unexpected response code: 500 (id \"x\" was not found in the Raft configuration)\n",
 		},
-		{Name: "remove-peer without a server", Args: "operator raft remove-peer", Code: 1, Err: "Give either -id or -address"},
-		{Name: "remove-peer of two", Args: "operator raft remove-peer -id x -address y", Code: 1, Err: "Give either -id or -address"},
+		{Name: "remove-peer without a server", Args: "operator raft remove-peer", Code: 1, Err: "specify the peer to remove with either -id or -address"},
+		{Name: "remove-peer of two", Args: "operator raft remove-peer -id x -address y", Code: 1, Err: "specify the peer to remove with either -id or -address"},
 		{
 			Name: "transfer-leader", Args: "operator raft transfer-leader", Responses: responses{"POST /v1/operator/raft/transfer-leader": {Body: `{"Success":true}`}},
 			Out: "Success\n",
@@ -88,7 +88,7 @@ func TestRaft(t *testing.T) {
 			Name: "transfer-leader not carried out", Args: "operator raft transfer-leader", Code: 1,
 			Responses: responses{"POST /v1/operator/raft/transfer-leader": {Body: `{"Success":false}`}}, Err: "Error transferring leadership: ",
 		},
-		{Name: "group alone", Args: "operator raft", Code: 1, Err: "ctl operator raft: a command is missing\n"},
+		{Name: "group alone", Args: "operator raft", Code: 1, Err: "ctl operator raft: missing subcommand\n"},
 	})
 }
 

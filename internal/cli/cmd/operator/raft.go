@@ -18,9 +18,9 @@ func newListPeersCommand(f *cli.Factory) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "list-peers [options]",
 		Short: "List the servers in the Raft configuration",
-		Long: `List the servers in the Raft configuration: which one leads, which ones vote and
-how far each one's log is behind the leader's. With --stale the answer may come
-from any server, also while there is no leader.`,
+		Long: `List the servers in the Raft configuration, showing the leader, the voters and
+how far each server's log lags behind the leader's. With --stale, any server can
+respond, even if the cluster has no leader.`,
 		Example: `ctl operator raft list-peers
 ctl operator raft list-peers -stale -format json`,
 		Args: cli.NoArguments,
@@ -108,15 +108,16 @@ func newRemovePeerCommand(f *cli.Factory) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "remove-peer [options]",
 		Short: "Remove a server from the Raft configuration",
-		Long: `Remove a server from the Raft configuration that has failed permanently and did not
-leave. It then no longer counts towards the quorum. Do not use this on a running
-server: stop it with "ctl leave".`,
+		Long: `Remove a permanently failed server from the Raft configuration, so that it no
+longer counts toward quorum. Use this only for a server that failed without
+leaving the cluster. To remove a running server, use "ctl leave".`,
 		Example: `ctl operator raft remove-peer -id 8b1d9a3e-0a57-4f10-9ccd-c2dcdd3e9e6a
 ctl operator raft remove-peer -address 192.168.17.161:8300`,
 		Args: cli.NoArguments,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if (id == "") == (address == "") {
-				return cli.Usagef(cmd, "Give either -id or -address of the peer to remove; `ctl operator raft list-peers` shows both.")
+				return cli.Usagef(cmd, "specify the peer to remove with either -id or -address; run `ctl operator raft "+
+					"list-peers` to look them up")
 			}
 			client, err := conn.Client()
 			if err != nil {
@@ -151,8 +152,8 @@ func newTransferLeaderCommand(f *cli.Factory) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "transfer-leader [options]",
 		Short: "Transfer leadership to another server",
-		Long: `Transfer leadership to another voter, for example before maintenance of the leader's
-machine. Without --id, to the one with the most recent log.`,
+		Long: `Transfer leadership to another voter, for example before maintenance on the
+leader's host. Without --id, the voter with the most up-to-date log is chosen.`,
 		Example: `ctl operator raft transfer-leader
 ctl operator raft transfer-leader -id 8b1d9a3e-0a57-4f10-9ccd-c2dcdd3e9e6a`,
 		Args: cli.NoArguments,
@@ -173,7 +174,7 @@ ctl operator raft transfer-leader -id 8b1d9a3e-0a57-4f10-9ccd-c2dcdd3e9e6a`,
 				return cli.Failf("Error transferring leadership: %w", err)
 			}
 			if !resp.Success {
-				return cli.Failf("Error transferring leadership: the servers refused it")
+				return cli.Failf("Error transferring leadership: the servers rejected the request")
 			}
 			return change.Printf("Success")
 		},

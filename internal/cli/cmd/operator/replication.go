@@ -13,29 +13,30 @@ func newReplicationAcceptCommand(f *cli.Factory) *cobra.Command {
 	)
 	cmd := &cobra.Command{
 		Use:   "accept [options] SOURCE",
-		Short: "Accept a rebuilt datacenter as the source of replication",
-		Long: `Resume replication from the datacenter SOURCE after it was rebuilt as a new cluster.
-Run it in the datacenter that has the replicas. They are replaced with the data of
-the new cluster: ACLs, configuration entries, intentions and the CA root if SOURCE is
-the primary datacenter, and the keys of all mirrors from SOURCE.
+		Short: "Resume replication from a rebuilt datacenter",
+		Long: `Resume replication from datacenter SOURCE after it was rebuilt as a new cluster.
+Run this command in the datacenter that replicates from SOURCE. The replicated
+data is replaced with the new cluster's data. This affects the KV keys in all
+mirrors from SOURCE and, if SOURCE is the primary datacenter, ACLs, config
+entries, intentions and the CA root.
 
-To keep that data, restore a snapshot of the old cluster in SOURCE instead.
-Replication then resumes by itself.
+To keep the existing data, restore a snapshot of the old cluster in SOURCE
+instead. Replication then resumes automatically.
 
-The token needs acl = "write" and operator = "write". In a datacenter without token
-replication, use a token of the new primary datacenter.`,
+The token must have acl = "write" and operator = "write". If token replication
+is disabled in this datacenter, use a token from the new primary datacenter.`,
 		Example: `ctl operator replication accept -dry-run dc1
 ctl operator replication accept -datacenter dc2 -yes dc1`,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if len(args) != 1 || args[0] == "" {
-				return cli.Usagef(cmd, "Name the datacenter that was rebuilt; `ctl doctor` shows it.")
+				return cli.Usagef(cmd, "specify the datacenter that was rebuilt; run `ctl doctor` to identify it")
 			}
 			source := args[0]
 			if _, err := conn.Client(); err != nil {
 				return err
 			}
 			change.RequireConfirmation()
-			if ok, err := change.Begin("replace the data replicated from %s with that of its current cluster", source); !ok {
+			if ok, err := change.Begin("replace the data replicated from %s with data from the rebuilt cluster", source); !ok {
 				return err
 			}
 			cluster, err := conn.API().AcceptSource(cmd.Context(), source)

@@ -25,9 +25,9 @@ func newUsageInstancesCommand(f *cli.Factory) *cobra.Command {
 	o := &usageOptions{}
 	cmd := &cobra.Command{
 		Use:   "instances [options]",
-		Short: "Count services, their instances and nodes",
-		Long: `Count services, their instances and nodes. Billable instances, as Consul calls
-them, are neither proxies and gateways nor the servers.`,
+		Short: "Count services, service instances and nodes",
+		Long: `Count services, service instances and nodes. As in Consul, billable instances
+exclude proxies, gateways and the servers themselves.`,
 		Example: `ctl operator usage instances
 ctl operator usage instances -all-datacenters -format json`,
 		Args: cli.NoArguments,
@@ -51,9 +51,9 @@ ctl operator usage instances -all-datacenters -format json`,
 			return err
 		},
 	}
-	cmd.Flags().BoolVar(&o.allDatacenters, "all-datacenters", false, "count in all datacenters")
+	cmd.Flags().BoolVar(&o.allDatacenters, "all-datacenters", false, "include all datacenters")
 	cmd.Flags().BoolVar(&o.billable, "billable", false, "show only billable instances")
-	cmd.Flags().BoolVar(&o.connect, "connect", false, "show only instances of the service mesh")
+	cmd.Flags().BoolVar(&o.connect, "connect", false, "show only service mesh instances")
 	o.out = f.Output(cmd)
 	o.conn = f.ConnectServer(cmd)
 	o.watch = f.Watch(cmd, o.out, o.conn)

@@ -21,9 +21,9 @@ import (
 
 // NewCommand returns `ctl peering`.
 func NewCommand(f *cli.Factory) *cobra.Command {
-	return cli.Group("peering", "Connect this cluster to others, for exported services",
-		`ctl peering generate-token -name east                 # in one cluster
-ctl peering establish -name west -peering-token TOKEN  # in the other one
+	return cli.Group("peering", "Manage cluster peering connections",
+		`ctl peering generate-token -name east                  # in the first cluster
+ctl peering establish -name west -peering-token TOKEN  # in the second cluster
 ctl peering list`,
 		newGenerateTokenCommand(f), newEstablishCommand(f), newListCommand(f), newReadCommand(f), newExportedServicesCommand(f), newDeleteCommand(f))
 }
@@ -64,7 +64,7 @@ func formatMetaPairs(meta map[string]string) []string {
 
 // addNameFlag adds the -name flag, and returns its value and a function that fails if it is missing.
 func addNameFlag(cmd *cobra.Command) (name *string, requireName func() error) {
-	name = cmd.Flags().String("name", "", "`NAME` of the other cluster here, which is required")
+	name = cmd.Flags().String("name", "", "local `NAME` for the peer cluster (required)")
 	return name, func() error {
 		if *name == "" {
 			return cli.Usagef(cmd, "Missing the required -name flag")
@@ -74,24 +74,26 @@ func addNameFlag(cmd *cobra.Command) (name *string, requireName func() error) {
 }
 
 func addMetaFlag(cmd *cobra.Command) *map[string]string {
-	meta := cmd.Flags().StringToString("meta", nil, "`KEY=VALUE` to store with the peering; may be repeated")
+	meta := cmd.Flags().StringToString("meta", nil, "metadata for the peering, as `KEY=VALUE`; can be repeated")
 	cmd.Flags().Lookup("meta").DefValue = "" // help would show "(default [])"
 	return meta
 }
 
 func newGenerateTokenCommand(f *cli.Factory) *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "generate-token [options]", Short: "Create a token for another cluster", Args: cli.NoArguments,
-		Long: `Create a token with which another cluster connects to this one, and print it. It
-works once, and a new token for the same name replaces an unused one. The token is a
-secret: the first cluster that uses it is the peer.
+		Use: "generate-token [options]", Short: "Generate a peering token for another cluster", Args: cli.NoArguments,
+		Long: `Generate and print a peering token that another cluster can use to peer with
+this one. The token can be used only once, and generating a new token for the
+same name invalidates an unused one. Keep the token secret: the first cluster to
+use it becomes the peer.
 
-The servers of this cluster need the setting ports.grpc_tls.`,
+The servers in this cluster must have ports.grpc_tls set.`,
 		Example: "ctl peering generate-token -name east\nctl peering generate-token -name east -server-external-addresses lb:8503",
 	}
 	name, requireName := addNameFlag(cmd)
 	meta := addMetaFlag(cmd)
-	external := cmd.Flags().StringSlice("server-external-addresses", nil, "`HOST:PORT` at which the other cluster reaches this one, instead of the addresses of the servers; separated by commas")
+	external := cmd.Flags().StringSlice("server-external-addresses", nil, "comma-separated `HOST:PORT` addresses for the peer to dial "+
+		"instead of the server addresses")
 	conn := f.ConnectServer(cmd)
 	var change *cli.Change
 	var out *cli.Output
@@ -103,7 +105,7 @@ The servers of this cluster need the setting ports.grpc_tls.`,
 		if err != nil {
 			return err
 		}
-		if ok, err := change.Begin("create a token for the peer %s", *name); !ok || err != nil {
+		if ok, err := change.Begin("generate a peering token for %s", *name); !ok || err != nil {
 			return err
 		}
 		request := api.PeeringGenerateTokenRequest{PeerName: *name, Meta: *meta, ServerExternalAddresses: *external}
@@ -126,14 +128,14 @@ The servers of this cluster need the setting ports.grpc_tls.`,
 
 func newEstablishCommand(f *cli.Factory) *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "establish [options]", Short: "Connect to the cluster that has created a token", Args: cli.NoArguments,
-		Long: `Connect to the cluster that has created a token. The servers of this cluster must be
-able to connect to the addresses in the token. The connection is ready when
-ctl peering list shows the state ACTIVE.`,
+		Use: "establish [options]", Short: "Establish a peering using a peering token", Args: cli.NoArguments,
+		Long: `Establish a peering with the cluster that generated the token. The servers in
+this cluster must be able to reach the addresses in the token. The peering is
+ready when "ctl peering list" shows it as ACTIVE.`,
 		Example: "ctl peering establish -name west -peering-token @west.token",
 	}
 	name, requireName := addNameFlag(cmd)
-	token := cmd.Flags().String("peering-token", "", "the `TOKEN`, @FILE with it, or - for standard input")
+	token := cmd.Flags().String("peering-token", "", "peering `TOKEN`, @FILE, or - for stdin")
 	meta, conn := addMetaFlag(cmd), f.ConnectServer(cmd)
 	var change *cli.Change
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
@@ -144,7 +146,7 @@ ctl peering list shows the state ACTIVE.`,
 			return cli.Usagef(cmd, "Missing the required -peering-token flag")
 		}
 		if info, err := os.Stat(*token); err == nil && info.Mode().IsRegular() {
-			return cli.Usagef(cmd, "-peering-token %[1]s is the name of a file: to read the token from it, write -peering-token @%[1]s", *token)
+			return cli.Usagef(cmd, "-peering-token %[1]s is a file name; to read the token from that file, use -peering-token @%[1]s", *token)
 		}
 		text, err := f.ReadData(*token)
 		if err != nil {
@@ -154,7 +156,7 @@ ctl peering list shows the state ACTIVE.`,
 		if err != nil {
 			return err
 		}
-		if ok, err := change.Begin("connect to the cluster %s", *name); !ok || err != nil {
+		if ok, err := change.Begin("establish a peering with %s", *name); !ok || err != nil {
 			return err
 		}
 		request := api.PeeringEstablishRequest{PeerName: *name, PeeringToken: strings.TrimSpace(string(text)), Meta: *meta}
@@ -169,7 +171,7 @@ ctl peering list shows the state ACTIVE.`,
 
 func newListCommand(f *cli.Factory) *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "list [options]", Short: "List the connections to other clusters", Args: cli.NoArguments,
+		Use: "list [options]", Short: "List peering connections", Args: cli.NoArguments,
 		Example: "ctl peering list",
 	}
 	out, conn := f.Output(cmd), f.ConnectServer(cmd)
@@ -208,7 +210,7 @@ func fetchPeering(cmd *cobra.Command, conn *cli.Conn, name string, q *api.QueryO
 
 func newReadCommand(f *cli.Factory) *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "read [options]", Short: "Show the connection to another cluster", Args: cli.NoArguments,
+		Use: "read [options]", Short: "Show the details of a peering connection", Args: cli.NoArguments,
 		Example: "ctl peering read -name east",
 	}
 	name, requireName := addNameFlag(cmd)
@@ -259,8 +261,8 @@ func formatOptionalTime(t *time.Time) string {
 
 func newExportedServicesCommand(f *cli.Factory) *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "exported-services [options]", Short: "List the services that another cluster may use", Args: cli.NoArguments,
-		Long:    "List the services that another cluster may use. The configuration entry exported-services determines them.",
+		Use: "exported-services [options]", Short: "List the services exported to a peer", Args: cli.NoArguments,
+		Long:    "List the services exported to a peer. To change them, edit the exported-services\nconfig entry.",
 		Example: "ctl peering exported-services -name east",
 	}
 	name, requireName := addNameFlag(cmd)
@@ -286,10 +288,10 @@ func newExportedServicesCommand(f *cli.Factory) *cobra.Command {
 
 func newDeleteCommand(f *cli.Factory) *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "delete [options]", Short: "End the connection to another cluster", Args: cli.NoArguments,
-		Long: `End the connection to another cluster. Both clusters remove the services that they have
-imported. The peering stays in the other cluster with the state TERMINATED, until it is
-deleted there, too.`,
+		Use: "delete [options]", Short: "Delete a peering connection", Args: cli.NoArguments,
+		Long: `Delete a peering connection. Both clusters remove the services they imported
+from each other. The peer lists the peering as TERMINATED until you delete it
+there as well.`,
 		Example: "ctl peering delete -name east",
 	}
 	name, requireName := addNameFlag(cmd)
@@ -303,7 +305,7 @@ deleted there, too.`,
 		if err != nil {
 			return err
 		}
-		if ok, err := change.Begin("end the connection to the cluster %s", *name); !ok || err != nil {
+		if ok, err := change.Begin("delete the peering with %s", *name); !ok || err != nil {
 			return err
 		}
 		if _, err := client.Peerings().Delete(cmd.Context(), *name, conn.WriteOptions(cmd.Context())); err != nil {

@@ -31,7 +31,7 @@ func TestCommands(t *testing.T) {
 		{Name: "establish with a used token", Args: "peering establish -name west -peering-token abc", Responses: map[string]clitest.Response{"POST /v1/peering/establish": {Status: 403, Body: "a new peering token must be generated"}},
 			Err: "Error establishing peering for west: Unexpected response code: 403 (a new peering token must be generated)\n", Code: 1},
 		{Name: "establish with a file name as the token", Args: "peering establish -name west -peering-token peering_test.go",
-			Err: "-peering-token peering_test.go is the name of a file: to read the token from it, write -peering-token @peering_test.go\n", Code: 1},
+			Err: "-peering-token peering_test.go is a file name; to read the token from that file, use -peering-token @peering_test.go\n", Code: 1},
 		{Name: "establish without a token", Args: "peering establish -name west", Err: "Missing the required -peering-token flag", Code: 1},
 		{Name: "delete", Args: "peering delete -name east", Responses: map[string]clitest.Response{"DELETE /v1/peering/east": {}},
 			Out: "Successfully submitted peering connection, east, for deletion\n"},

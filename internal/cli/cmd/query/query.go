@@ -13,7 +13,7 @@ import (
 
 // NewCommand returns `ctl query`.
 func NewCommand(f *cli.Factory) *cobra.Command {
-	return cli.Group("query", "Show and run prepared queries",
+	return cli.Group("query", "Inspect and run prepared queries",
 		`ctl query list
 ctl query run db
 ctl query explain geo-db-main`, newListCommand(f), newShowCommand(f), newRunCommand(f), newExplainCommand(f))
@@ -56,7 +56,7 @@ func newListCommand(f *cli.Factory) *cobra.Command {
 	)
 	cmd := &cobra.Command{
 		Use:     "list [options]",
-		Short:   "List the prepared queries",
+		Short:   "List prepared queries",
 		Example: `ctl query list`,
 		Args:    cli.NoArguments,
 		RunE: func(cmd *cobra.Command, _ []string) error {
@@ -95,12 +95,12 @@ func findQuery(conn *cli.Conn, cmd *cobra.Command, nameOrID string) (*preparedQu
 			return q, nil
 		}
 	}
-	return nil, cli.Failf("Error! There is no prepared query %q; ctl query list shows them", nameOrID)
+	return nil, cli.Failf("Error! Prepared query %q not found; run `ctl query list` to see the available queries", nameOrID)
 }
 
 func queryNameArg(cmd *cobra.Command, args []string) (string, error) {
 	if len(args) != 1 {
-		return "", cli.Usagef(cmd, "This command takes one argument: the name or ID of a query (got %d)", len(args))
+		return "", cli.Usagef(cmd, "Expected one argument, the query name or ID (got %d)", len(args))
 	}
 	return args[0], nil
 }
@@ -139,9 +139,10 @@ func newExplainCommand(f *cli.Factory) *cobra.Command {
 	var out *cli.Output
 	cmd := &cobra.Command{
 		Use:   "explain [options] NAME",
-		Short: "Show the query that answers for a name",
-		Long: `Show the query that answers for a name: the one with this name, or the template with the
-longest name that begins it, with its variables replaced.`,
+		Short: "Show which prepared query a name resolves to",
+		Long: `Show which prepared query a name resolves to. This is either the query with that
+exact name or the template with the longest matching prefix, shown with its
+variables filled in.`,
 		Example: `ctl query explain geo-db-main`,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			name, err := queryNameArg(cmd, args)
@@ -185,9 +186,9 @@ func newRunCommand(f *cli.Factory) *cobra.Command {
 	var out *cli.Output
 	cmd := &cobra.Command{
 		Use:   "run [options] NAME",
-		Short: "Run a prepared query and show the instances",
+		Short: "Run a prepared query and list the matching instances",
 		Example: `ctl query run db
-dig @127.0.0.1 -p 8600 db.query.consul    # the same over DNS`,
+dig @127.0.0.1 -p 8600 db.query.consul    # the same query over DNS`,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			name, err := queryNameArg(cmd, args)
 			if err != nil {

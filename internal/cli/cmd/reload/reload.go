@@ -19,10 +19,10 @@ func NewCommand(f *cli.Factory) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "reload [options]",
 		Short: "Reload the agent's configuration",
-		Long: `Make the agent read its configuration files again and apply the settings that can
-change while it runs. If the files are invalid, the agent keeps its current settings
-and the command reports the error. Changed settings that need a restart are listed.
-The signal SIGHUP does the same.`,
+		Long: `Reload the agent's configuration files and apply the settings that can change at
+runtime. If the files are invalid, the agent keeps its current settings and the
+command reports the error. The command also lists any changed settings that
+require a restart. Sending SIGHUP to the agent triggers the same reload.`,
 		Example: `ctl validate /etc/ctl.d && ctl reload`,
 		Args:    cli.NoArguments,
 		RunE: func(*cobra.Command, []string) error {
@@ -41,7 +41,7 @@ The signal SIGHUP does the same.`,
 			if err := change.Printf("Configuration reload triggered"); err != nil || len(resp.NeedRestart) == 0 {
 				return err
 			}
-			fmt.Fprintf(f.Streams.Err, "Changed settings that take effect only after a restart of the agent: %s\n", strings.Join(resp.NeedRestart, ", "))
+			fmt.Fprintf(f.Streams.Err, "Restart the agent to apply these changed settings: %s\n", strings.Join(resp.NeedRestart, ", "))
 			return nil
 		},
 	}

@@ -12,7 +12,7 @@ func TestReload(t *testing.T) {
 		{Name: "reloads", Args: "reload", Responses: map[string]clitest.Response{url: {}}, Out: "Configuration reload triggered\n"},
 		{
 			Name: "a change that needs a restart", Args: "reload", Responses: map[string]clitest.Response{url: {Body: `{"NeedRestart":["ports.grpc_tls","datacenter"]}`}},
-			Out: "Configuration reload triggered\n", Err: "Changed settings that take effect only after a restart of the agent: ports.grpc_tls, datacenter\n",
+			Out: "Configuration reload triggered\n", Err: "Restart the agent to apply these changed settings: ports.grpc_tls, datacenter\n",
 		},
 		{
 			Name: "mistake in the files", Args: "reload", Code: 1,

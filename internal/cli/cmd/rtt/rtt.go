@@ -42,12 +42,12 @@ func NewCommand(f *cli.Factory) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "rtt [options] NODE [NODE]",
 		Short: "Estimate the round-trip time between two nodes",
-		Long: `Estimate the round-trip time between two nodes of the datacenter, or between one
-node and the agent that is asked, from their network coordinates. Nothing is
-sent to the nodes. With -wan the nodes are servers, of any datacenter, and their
-names are NODE.DATACENTER.`,
+		Long: `Estimate the round-trip time between two nodes in the datacenter from their
+network coordinates. The second node defaults to the queried agent. No traffic
+is sent to the nodes. With -wan, specify servers in any datacenter as
+NODE.DATACENTER.`,
 		Example: `ctl rtt n1 n2
-ctl rtt n1                  # from the agent that is asked
+ctl rtt n1                  # from the queried agent
 ctl rtt -wan n1.dc1 s1.dc2
 ctl rtt -format json n1 n2`,
 		RunE: func(cmd *cobra.Command, args []string) error { return o.runRTT(cmd, args) },
@@ -58,7 +58,7 @@ ctl rtt -format json n1 n2`,
 			return o.completeNodeNames(cmd.Context(), args), cobra.ShellCompDirectiveNoFileComp
 		},
 	}
-	cmd.Flags().BoolVar(&o.wan, "wan", false, "between servers of all datacenters (WAN coordinates)")
+	cmd.Flags().BoolVar(&o.wan, "wan", false, "use WAN coordinates to compare servers across datacenters")
 	o.out = f.Output(cmd)
 	o.conn = f.ConnectServer(cmd)
 	return cmd
@@ -177,7 +177,7 @@ func (o *rttOptions) estimateRTT(client *api.Client, coords []nodeCoordinate, fr
 		}
 	}
 	if math.IsInf(minRTT, 1) {
-		return 0, cli.Failf("The coordinates of %q and %q cannot be compared: they belong to different network segments", from, to)
+		return 0, cli.Failf("Cannot compare the coordinates of %q and %q because they are in different network segments", from, to)
 	}
 	return minRTT, nil
 }
@@ -189,13 +189,13 @@ func (o *rttOptions) missingCoordinateError(client *api.Client, name string) err
 		return cli.Failf("Could not find a coordinate for node %q", name)
 	}
 	if !strings.Contains(name, ".") {
-		return cli.Failf("Could not find a coordinate for node %q: with -wan, names are NODE.DATACENTER", name)
+		return cli.Failf("Could not find a coordinate for node %q: with -wan, specify nodes as NODE.DATACENTER", name)
 	}
 	members, err := client.Agent().Members(true)
 	if err == nil && !slices.ContainsFunc(members, func(m *api.AgentMember) bool { return strings.EqualFold(m.Name, name) }) {
-		return cli.Failf("Could not find a coordinate for node %q: `ctl members -wan` does not list it", name)
+		return cli.Failf("Could not find a coordinate for node %q: it is not listed in `ctl members -wan`", name)
 	}
-	return cli.Failf("Could not find a coordinate for node %q. If its datacenter was joined a moment ago, try again in a minute", name)
+	return cli.Failf("Could not find a coordinate for node %q. If its datacenter has only just joined, try again in a minute", name)
 }
 
 // completeNodeNames returns the nodes that have a coordinate, without those already given. If the query fails

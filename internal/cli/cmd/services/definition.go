@@ -50,7 +50,7 @@ func loadDefinitions(f *cli.Factory, paths []string) ([]*serviceDefinition, erro
 			return nil, err
 		}
 		if len(more) == 0 {
-			return nil, fmt.Errorf("%s defines no service", path)
+			return nil, fmt.Errorf("no service definitions found in %s", path)
 		}
 		list = append(list, more...)
 	}
@@ -85,7 +85,7 @@ func readDefinitionsFromPath(f *cli.Factory, path string) ([]*serviceDefinition,
 			return nil, fmt.Errorf("%s: %w", d.At, err)
 		}
 		if s.Name == "" {
-			return nil, fmt.Errorf("%s: a service needs a name", d.At)
+			return nil, fmt.Errorf("%s: service name is required", d.At)
 		}
 		list = append(list, s)
 	}
@@ -94,7 +94,7 @@ func readDefinitionsFromPath(f *cli.Factory, path string) ([]*serviceDefinition,
 
 func (o *registerOptions) definitionFromFlags() ([]*serviceDefinition, error) {
 	if o.name == "" {
-		return nil, errors.New("service registration requires at least -name, or a file")
+		return nil, errors.New("service registration requires at least -name or a file")
 	}
 	if _, _, err := net.SplitHostPort(o.address); err == nil {
 		return nil, fmt.Errorf("Invalid Service address %q: it carries a port. Use -port flag instead", o.address) //nolint:staticcheck // Consul's text
@@ -147,15 +147,15 @@ func (c *healthCheckFlags) validateAndSetDefaults() error {
 	case len(kinds) == 0:
 		return errors.New("-check-interval requires -check-http or -check-tcp")
 	case len(kinds) > 1:
-		return fmt.Errorf("%s exclude each other; a file can define several checks", strings.Join(kinds, " and "))
+		return fmt.Errorf("%s are mutually exclusive; use a file to define multiple checks", strings.Join(kinds, " and "))
 	case c.TTL != "" && c.Interval != "":
-		return errors.New("-check-interval is not used with -check-ttl, where the service reports its health itself")
+		return errors.New("-check-interval cannot be used with -check-ttl, because the service reports its own health")
 	case c.TTL == "" && c.Interval == "":
 		c.Interval = "10s"
 	}
 	for _, t := range []struct{ flag, value string }{{"-check-ttl", c.TTL}, {"-check-interval", c.Interval}} {
 		if d, err := time.ParseDuration(t.value); t.value != "" && (err != nil || d <= 0) {
-			return fmt.Errorf("%s %q is not a duration with a unit, such as \"10s\"", t.flag, t.value)
+			return fmt.Errorf("invalid %s %q: expected a duration with a unit, such as \"10s\"", t.flag, t.value)
 		}
 	}
 	return nil
@@ -166,7 +166,7 @@ func parseKeyValuePairs(flag string, texts []string) (map[string]string, error) 
 	for _, t := range texts {
 		k, v, ok := strings.Cut(t, "=")
 		if !ok || k == "" {
-			return nil, fmt.Errorf("%s %q is not KEY=VALUE", flag, t)
+			return nil, fmt.Errorf("invalid %s %q: expected KEY=VALUE", flag, t)
 		}
 		m[k] = v
 	}

@@ -18,13 +18,14 @@ const exportedServicesEntryName = "default"
 
 func newExportCommand(f *cli.Factory) *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "export [options]", Short: "Let other clusters use a service", Args: cli.NoArguments,
-		Long: `Let other clusters use a service. The command adds them to the configuration entry
-exported-services; ctl config write removes them. ctl peering connects the clusters.`,
+		Use: "export [options]", Short: "Export a service to cluster peers", Args: cli.NoArguments,
+		Long: `Export a service to cluster peers by adding them as consumers in the
+exported-services config entry. To remove a consumer, update the entry with
+"ctl config write". To set up cluster peering, use "ctl peering".`,
 		Example: "ctl services export -name web -consumer-peers east,west",
 	}
-	name := cmd.Flags().String("name", "", "`NAME` of the service, which is required")
-	peers := cmd.Flags().StringSlice("consumer-peers", nil, "`PEERS` that may use it, separated by commas; required")
+	name := cmd.Flags().String("name", "", "`NAME` of the service to export (required)")
+	peers := cmd.Flags().StringSlice("consumer-peers", nil, "comma-separated list of `PEERS` to export the service to (required)")
 	conn := f.ConnectServer(cmd)
 	conn.CompleteFlag(cmd, "name", agentconn.ServiceNames)
 	var change *cli.Change
@@ -40,7 +41,7 @@ exported-services; ctl config write removes them. ctl peering connects the clust
 			return err
 		}
 		list := strings.Join(*peers, ",")
-		if ok, err := change.Begin("export the service %s to %s", *name, list); !ok || err != nil {
+		if ok, err := change.Begin("export service %s to %s", *name, list); !ok || err != nil {
 			return err
 		}
 		for done := false; !done; {
@@ -73,7 +74,7 @@ exported-services; ctl config write removes them. ctl peering connects the clust
 func missingServiceOrPeerWarnings(client *api.Client, q *api.QueryOptions, service string, peers []string) (missing []string) {
 	if service != "*" {
 		if found, _, err := client.Catalog().Service(service, "", q); err == nil && len(found) == 0 {
-			missing = append(missing, fmt.Sprintf("The service %q has no instance yet; `ctl services list` lists all services.", service))
+			missing = append(missing, fmt.Sprintf("Service %q has no instances yet; run `ctl services list` to see the registered services.", service))
 		}
 	}
 	known, _, err := client.Peerings().List(q.Context(), q)
@@ -82,7 +83,7 @@ func missingServiceOrPeerWarnings(client *api.Client, q *api.QueryOptions, servi
 	}
 	for _, peer := range peers {
 		if !slices.ContainsFunc(known, func(p *api.Peering) bool { return p.Name == peer }) {
-			missing = append(missing, fmt.Sprintf("There is no peering %q yet; `ctl peering list` lists all.", peer))
+			missing = append(missing, fmt.Sprintf("Peering %q does not exist yet; run `ctl peering list` to see the existing peerings.", peer))
 		}
 	}
 	return missing
@@ -116,7 +117,7 @@ func addConsumers(entry *api.ExportedServicesConfigEntry, serviceName string, pe
 
 func newExportedServicesCommand(f *cli.Factory) *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "exported-services [options]", Short: "List the services that other clusters may use", Args: cli.NoArguments,
+		Use: "exported-services [options]", Short: "List the services exported to cluster peers", Args: cli.NoArguments,
 		Example: "ctl services exported-services",
 	}
 	out, conn := f.Output(cmd), f.ConnectServer(cmd)

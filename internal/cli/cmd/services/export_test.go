@@ -22,7 +22,7 @@ func TestExport(t *testing.T) {
 			Responses: map[string]clitest.Response{
 				read: {Body: web}, "PUT /v1/config?cas=7": {Body: "true"}, "GET /v1/catalog/service/web": {Body: "[]"}, "GET /v1/peerings": {Body: `[{"Name":"east"}]`},
 			},
-			Err: "The service \"web\" has no instance yet; `ctl services list` lists all services.\nThere is no peering \"west\" yet; `ctl peering list` lists all.\n"},
+			Err: "Service \"web\" has no instances yet; run `ctl services list` to see the registered services.\nPeering \"west\" does not exist yet; run `ctl peering list` to see the existing peerings.\n"},
 		{Name: "without a peer", Args: "services export -name web", Err: "Missing the required -consumer-peers flag", Code: 1},
 		{Name: "without a name", Args: "services export -consumer-peers east", Err: "Missing the required -name flag", Code: 1},
 		{Name: "list", Args: "services exported-services", Out: "Service  Consumer Peers\nweb      east, west\n",

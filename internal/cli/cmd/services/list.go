@@ -36,15 +36,17 @@ func newListCommand(f *cli.Factory) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "list [options]",
 		Aliases: []string{"ls"},
-		Short:   "List services with the health of their instances",
-		Long: `List the services of the catalog and how many instances of each are passing,
-warning, critical or in maintenance. The checks of an instance's node count, too.
+		Short:   "List services and the health of their instances",
+		Long: `List the services in the catalog, with the number of instances that are passing,
+warning, critical or in maintenance mode. Node checks count toward an instance's
+health.
 
-With -peer, list the services that another cluster exports to this one. This needs
-peering = "read".
+Use -peer to list the services imported from a cluster peer. This requires the
+peering = "read" permission.
 
-Agents of Consul have no endpoint that counts instances: they are queried once for each
-service, and every second with --watch. So are all agents with -peer.`,
+Consul agents cannot return instance counts, so ctl sends them one request per
+service, repeated every second with --watch. With -peer, this applies to all
+agents.`,
 		Example: `ctl services list
 ctl services list -failing
 ctl services list -peer west
@@ -52,8 +54,8 @@ ctl services list -o name`,
 		Args: cli.NoArguments,
 		RunE: func(cmd *cobra.Command, _ []string) error { return o.runList(cmd.Context()) },
 	}
-	cmd.Flags().BoolVar(&o.failing, "failing", false, "only services with an instance that is not passing")
-	cmd.Flags().StringVar(&o.peer, "peer", "", "only services of the other cluster `NAME`")
+	cmd.Flags().BoolVar(&o.failing, "failing", false, "only list services with at least one instance that is not passing")
+	cmd.Flags().StringVar(&o.peer, "peer", "", "list the services imported from the cluster peer `NAME`")
 	o.out = f.Output(cmd)
 	o.conn = f.ConnectServer(cmd)
 	o.conn.CompleteFlag(cmd, "peer", agentconn.PeeringNames)
@@ -163,7 +165,7 @@ func fetchImportedHealthCounts(client *api.Client, peer string, q *api.QueryOpti
 }
 
 func peeringNotFoundError(name string) error {
-	return failure.Newf(failure.NotFound, "there is no peering with the name %q. `ctl peering list` lists all", name)
+	return failure.Newf(failure.NotFound, "peering %q not found; run `ctl peering list` to see the existing peerings", name)
 }
 
 // fetchServiceHealthCounts requests the instances of each service.
@@ -220,11 +222,11 @@ func newShowCommand(f *cli.Factory) *cobra.Command {
 	o := &showOptions{}
 	cmd := &cobra.Command{
 		Use:   "show [options] NAME",
-		Short: "Show the instances of a service and why their checks fail",
-		Long: `Show the instances of a service: their addresses, their health, and which checks of the
-instance or its node are not passing, each with the reason from its output.
-"ctl health service -o wide" shows the whole output. The JSON is that of
-/v1/health/service. With -peer, show those that another cluster exports to this one.`,
+		Short: "Show a service's instances and failing checks",
+		Long: `Show the address and health of each instance of a service, along with any service
+or node checks that are not passing and the reason for each. To see the full
+check output, run "ctl health service -o wide". The JSON output matches
+/v1/health/service. Use -peer to show instances imported from a cluster peer.`,
 		Example: `ctl services show web
 ctl services show -peer west web
 ctl services show -tag v1 web
@@ -232,13 +234,13 @@ ctl services show -o json web
 ctl services show -watch -once -timeout 10m web`,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if len(args) != 1 || args[0] == "" {
-				return cli.Usagef(cmd, "exactly one service name is required, %d were given", len(args))
+				return cli.Usagef(cmd, "expected exactly one service name, got %d", len(args))
 			}
 			return o.runShow(cmd.Context(), args[0])
 		},
 	}
-	cmd.Flags().StringVar(&o.tag, "tag", "", "only instances with this `TAG`")
-	cmd.Flags().StringVar(&o.peer, "peer", "", "the service of the other cluster `NAME`")
+	cmd.Flags().StringVar(&o.tag, "tag", "", "only show instances with this `TAG`")
+	cmd.Flags().StringVar(&o.peer, "peer", "", "show the service imported from the cluster peer `NAME`")
 	o.out = f.Output(cmd)
 	o.conn = f.ConnectServer(cmd)
 	o.conn.CompleteFlag(cmd, "peer", agentconn.PeeringNames)
@@ -271,12 +273,13 @@ func (o *showOptions) runShow(ctx context.Context, name string) error {
 
 func (o *showOptions) noInstancesError(name string) error {
 	if o.peer != "" {
-		return cli.FailKindf(failure.NotFound, "The cluster %q exports no such instance of service %q. `ctl services list -peer %s` lists its services.", o.peer, name, o.peer)
+		return cli.FailKindf(failure.NotFound, "Peer %q does not export any matching instances of service %q. Run `ctl "+
+			"services list -peer %s` to see its services.", o.peer, name, o.peer)
 	}
 	if o.tag != "" {
-		return cli.FailKindf(failure.NotFound, "Service %q has no instance with tag %q. `ctl services show %s` lists all instances.", name, o.tag, name)
+		return cli.FailKindf(failure.NotFound, "Service %q has no instances with tag %q. Run `ctl services show %s` to see all instances.", name, o.tag, name)
 	}
-	return cli.FailKindf(failure.NotFound, "Service %q does not exist. `ctl services list` lists all services.", name)
+	return cli.FailKindf(failure.NotFound, "Service %q does not exist. Run `ctl services list` to see the registered services.", name)
 }
 
 var instanceView = cli.View[*api.ServiceEntry]{

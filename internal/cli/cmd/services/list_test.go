@@ -69,7 +69,7 @@ func TestList(t *testing.T) {
 		{
 			Name: "those of an unknown cluster", Args: "services list -peer nobody", Code: 13,
 			Responses: map[string]clitest.Response{"GET /v1/peering/nobody": {Status: 404, Body: "Peering not found for \"nobody\""}},
-			Err:       "Error listing services: there is no peering with the name \"nobody\". `ctl peering list` lists all\n",
+			Err:       "Error listing services: peering \"nobody\" not found; run `ctl peering list` to see the existing peerings\n",
 		},
 		{Name: "an argument", Args: "services list web", Code: 1, Err: "Too many arguments (expected 0, got 1)\n"},
 	})
@@ -91,11 +91,11 @@ func TestShow(t *testing.T) {
 		},
 		{
 			Name: "unknown", Args: "services show nobody", Code: 13, Responses: map[string]clitest.Response{"GET /v1/health/service/nobody": {Body: `[]`}},
-			Err: "Service \"nobody\" does not exist. `ctl services list` lists all services.\n",
+			Err: "Service \"nobody\" does not exist. Run `ctl services list` to see the registered services.\n",
 		},
 		{
 			Name: "no instance with the tag", Args: "services show -tag v9 web", Code: 13, Responses: map[string]clitest.Response{web + "?tag=v9": {Body: `[]`}},
-			Err: "Service \"web\" has no instance with tag \"v9\".",
+			Err: "Service \"web\" has no instances with tag \"v9\".",
 		},
 		{
 			Name: "a service of another cluster", Args: "services show -peer west -o name web",
@@ -104,8 +104,8 @@ func TestShow(t *testing.T) {
 		{
 			Name: "a service that another cluster does not export", Args: "services show -peer west web", Code: 13,
 			Responses: map[string]clitest.Response{web + "?peer=west": {Body: `[]`}},
-			Err:       "The cluster \"west\" exports no such instance of service \"web\". `ctl services list -peer west` lists its services.\n",
+			Err:       "Peer \"west\" does not export any matching instances of service \"web\". Run `ctl services list -peer west` to see its services.\n",
 		},
-		{Name: "no name", Args: "services show", Code: 1, Err: "exactly one service name is required, 0 were given\n"},
+		{Name: "no name", Args: "services show", Code: 1, Err: "expected exactly one service name, got 0\n"},
 	})
 }

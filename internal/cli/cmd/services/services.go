@@ -22,7 +22,7 @@ import (
 
 // NewCommand returns `ctl services` with its subcommands.
 func NewCommand(f *cli.Factory) *cobra.Command {
-	cmd := cli.Group("services", "Register, remove, list and show services", `ctl services list -failing
+	cmd := cli.Group("services", "Register, deregister and inspect services", `ctl services list -failing
 ctl services show web
 ctl services register -name web -port 8080
 ctl services deregister -id web`,
@@ -55,29 +55,29 @@ func newRegisterCommand(f *cli.Factory) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "register [options] [FILE...]",
 		Short: "Register services with the agent",
-		Long: `Register services with the agent, from files or from flags. Files are JSON or HCL,
-and hold definitions as configuration files do; "-" is standard input.
-The agent stores the services, so that they survive its restarts, until they are
-deregistered.`,
+		Long: `Register services with the agent, using files or flags. Files contain service
+definitions in JSON or HCL, in the same format as the agent configuration; use
+"-" to read from stdin. Services persist across agent restarts until you
+deregister them.`,
 		Example: `ctl services register -name=web -port=8080 -tag=v1
 ctl services register -name=web -port=8080 -check-tcp=127.0.0.1:8080
 ctl services register web.json db.hcl`,
 		RunE: func(cmd *cobra.Command, args []string) error { return o.runRegister(cmd, args) },
 	}
 	flags := cmd.Flags()
-	flags.StringVar(&o.id, "id", "", "`ID` of the service; its name where none is given")
+	flags.StringVar(&o.id, "id", "", "`ID` of the service (default: the service name)")
 	flags.StringVar(&o.name, "name", "", "`NAME` of the service")
 	flags.StringVar(&o.kind, "kind", "", "`KIND` of the service, such as connect-proxy")
-	flags.StringVar(&o.address, "address", "", "`ADDRESS` of the service; the agent's where none is given")
+	flags.StringVar(&o.address, "address", "", "`ADDRESS` of the service (default: the agent's address)")
 	flags.IntVar(&o.port, "port", 0, "`PORT` of the service")
-	flags.StringVar(&o.socket, "socket", "", "`PATH` of the service's unix socket")
-	flags.StringArrayVar(&o.tags, "tag", nil, "`TAG` of the service; may be repeated")
-	flags.StringArrayVar(&o.meta, "meta", nil, "metadata `KEY=VALUE`; may be repeated")
-	flags.StringArrayVar(&o.tagged, "tagged-address", nil, "additional address `NAME=IP:PORT`; may be repeated")
-	flags.StringVar(&o.check.HTTP, "check-http", "", "check the service by a request to this `URL`")
-	flags.StringVar(&o.check.TCP, "check-tcp", "", "check the service by a connection to this `HOST:PORT`")
-	flags.StringVar(&o.check.TTL, "check-ttl", "", "the service reports its own health, at least once in this `TIME`")
-	flags.StringVar(&o.check.Interval, "check-interval", "", "`TIME` between two checks by --check-http or --check-tcp (default 10s)")
+	flags.StringVar(&o.socket, "socket", "", "`PATH` to the service's Unix socket")
+	flags.StringArrayVar(&o.tags, "tag", nil, "`TAG` to add to the service; can be repeated")
+	flags.StringArrayVar(&o.meta, "meta", nil, "service metadata as `KEY=VALUE`; can be repeated")
+	flags.StringArrayVar(&o.tagged, "tagged-address", nil, "additional address as `NAME=IP:PORT`; can be repeated")
+	flags.StringVar(&o.check.HTTP, "check-http", "", "add an HTTP health check for this `URL`")
+	flags.StringVar(&o.check.TCP, "check-tcp", "", "add a TCP health check for this `HOST:PORT`")
+	flags.StringVar(&o.check.TTL, "check-ttl", "", "add a TTL health check that the service must update within this `DURATION`")
+	flags.StringVar(&o.check.Interval, "check-interval", "", "`DURATION` between HTTP or TCP health checks (default 10s)")
 	o.conn = f.Connect(cmd)
 	o.change = f.Change(cmd, o.conn)
 	return cmd
@@ -89,7 +89,7 @@ func (o *registerOptions) runRegister(cmd *cobra.Command, args []string) error {
 	if len(args) > 0 {
 		if ignored := o.changedServiceFlags(cmd); len(ignored) > 0 {
 			// Consul ignores these flags, too, but without a warning.
-			fmt.Fprintf(o.f.Streams.Err, "Warning: %s ignored: services in files are not changed by options\n", strings.Join(ignored, ", "))
+			fmt.Fprintf(o.f.Streams.Err, "Warning: %s ignored: flags do not apply to services defined in files\n", strings.Join(ignored, ", "))
 		}
 		list, err = loadDefinitions(o.f, args)
 	} else {
@@ -138,13 +138,14 @@ func newDeregisterCommand(f *cli.Factory) *cobra.Command {
 	)
 	cmd := &cobra.Command{
 		Use:   "deregister [options] [FILE...]",
-		Short: "Remove services from the agent",
-		Long: `Deregister services from the agent, by id or by the files they were registered
-from. A service defined in the agent's configuration files is registered again at
-the next reload.
+		Short: "Deregister services from the agent",
+		Long: `Deregister services from the agent, either by ID or using the files they were
+registered from. Services defined in the agent's configuration files are
+registered again on the next reload.
 
-With --node, remove a service of another node from the catalog. If the node has an
-agent, the agent deregisters the service, too: at once, or when it is running again.`,
+Use --node to remove a service on another node from the catalog. If that node
+has an agent, the agent also deregisters the service, either immediately or when
+it comes back online.`,
 		Example: `ctl services deregister -id=web
 ctl services deregister -node=n2 -id=web
 ctl services deregister web.json`,
@@ -182,7 +183,7 @@ ctl services deregister web.json`,
 		},
 	}
 	cmd.Flags().StringVar(&id, "id", "", "`ID` of the service")
-	cmd.Flags().StringVar(&node, "node", "", "`NODE` the service is on, instead of the agent's own")
+	cmd.Flags().StringVar(&node, "node", "", "`NODE` that the service runs on (default: the agent's node)")
 	conn = f.Connect(cmd)
 	change = f.Change(cmd, conn)
 	conn.CompleteFlag(cmd, "id", agentconn.InstanceIDs)
@@ -194,7 +195,8 @@ ctl services deregister web.json`,
 func idFlagHint(args []string) string {
 	for _, a := range args {
 		if _, err := os.Stat(a); errors.Is(err, fs.ErrNotExist) && a == filepath.Base(a) && filepath.Ext(a) == "" {
-			return fmt.Sprintf("\nArguments are files. To deregister the service with the id %s: `ctl services deregister -id %s`", a, a)
+			return fmt.Sprintf("\nArguments are treated as file names. To deregister the service with ID %s, run `ctl services "+
+				"deregister -id %s`", a, a)
 		}
 	}
 	return ""
@@ -211,9 +213,9 @@ func deregisterFromCatalog(cmd *cobra.Command, conn *cli.Conn, change *cli.Chang
 	case err != nil:
 		return cli.Failf("Error deregistering service %q: %w", id, err)
 	case catalogNode == nil:
-		return cli.Failf("Error deregistering service %q: the catalog has no node %q", id, node)
+		return cli.Failf("Error deregistering service %q: node %q not found in the catalog", id, node)
 	case catalogNode.Services[id] == nil:
-		return cli.Failf("Error deregistering service %q: node %q has no service with that id", id, node)
+		return cli.Failf("Error deregistering service %q: service ID not found on node %q", id, node)
 	}
 	if ok, err := change.Begin("deregister service %s on node %s", id, node); !ok {
 		return err

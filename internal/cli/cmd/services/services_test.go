@@ -70,7 +70,7 @@ func TestRegister(t *testing.T) {
 		})
 	}
 	r, requests := runAndRecordRequests(t, "services", "register", "-name=x", "-tag=a", json)
-	if r.Code != 0 || r.Out != "Registered service: kv\n" || len(requests) != 1 || r.Err != "Warning: -name, -tag ignored: services in files are not changed by options\n" {
+	if r.Code != 0 || r.Out != "Registered service: kv\n" || len(requests) != 1 || r.Err != "Warning: -name, -tag ignored: flags do not apply to services defined in files\n" {
 		t.Errorf("flags beside a file: %+v %+v", r, requests)
 	}
 	if r, requests := runAndRecordRequests(t, "services", "deregister", hcl); r.Out != "Deregistered service: web1\nDeregistered service: db\n" || len(requests) != 2 {
@@ -98,15 +98,15 @@ func TestRegisterWithASidecar(t *testing.T) {
 
 func TestInvalidInputIsRejected(t *testing.T) {
 	clitest.Check(t, services.NewCommand, []clitest.Case{
-		{Name: "nothing to register", Args: "services register", Code: 1, Err: "Error: service registration requires at least -name, or a file\n"},
+		{Name: "nothing to register", Args: "services register", Code: 1, Err: "Error: service registration requires at least -name or a file\n"},
 		{Name: "no HCL", Args: "services register -", In: "service = = 1", Code: 1,
-			Err: "Error: standard input:1:11: not valid HCL: Unknown token: 1:11 ASSIGN =; correct it; a file in JSON is named .json\n"},
+			Err: "Error: standard input:1:11: not valid HCL: Unknown token: 1:11 ASSIGN =; fix the syntax; if the file is JSON, rename it to .json\n"},
 		{Name: "address with a port", Args: "services register -name x -address 10.0.0.1:80", Code: 1, Err: "Error: Invalid Service address \"10.0.0.1:80\": it carries a port. Use -port flag instead\n"},
-		{Name: "metadata that is no pair", Args: "services register -name x -meta rack", Code: 1, Err: "Error: -meta \"rack\" is not KEY=VALUE\n"},
-		{Name: "an id instead of a file", Args: "services deregister web", Code: 1, Err: "Error: web: cannot be read: no such file or directory; check the path and that this user may read it\nArguments are files. To deregister the service with the id web: `ctl services deregister -id web`\n"},
-		{Name: "two kinds of check", Args: "services register -name x -check-http http://x -check-ttl 5s", Code: 1, Err: "Error: -check-http and -check-ttl exclude each other; a file can define several checks\n"},
+		{Name: "metadata that is no pair", Args: "services register -name x -meta rack", Code: 1, Err: "Error: invalid -meta \"rack\": expected KEY=VALUE\n"},
+		{Name: "an id instead of a file", Args: "services deregister web", Code: 1, Err: "Error: web: cannot read: no such file or directory; check that the path exists and is readable by the current user\nArguments are treated as file names. To deregister the service with ID web, run `ctl services deregister -id web`\n"},
+		{Name: "two kinds of check", Args: "services register -name x -check-http http://x -check-ttl 5s", Code: 1, Err: "Error: -check-http and -check-ttl are mutually exclusive; use a file to define multiple checks\n"},
 		{Name: "interval without a check", Args: "services register -name x -check-interval 5s", Code: 1, Err: "Error: -check-interval requires -check-http or -check-tcp\n"},
-		{Name: "interval without a unit", Args: "services register -name x -check-tcp x:1 -check-interval 5", Code: 1, Err: "Error: -check-interval \"5\" is not a duration with a unit, such as \"10s\"\n"},
+		{Name: "interval without a unit", Args: "services register -name x -check-tcp x:1 -check-interval 5", Code: 1, Err: "Error: invalid -check-interval \"5\": expected a duration with a unit, such as \"10s\"\n"},
 		{Name: "nothing to deregister", Args: "services deregister", Code: 1, Err: "Error: service deregistration requires either -id or files\n"},
 		{
 			Name: "unknown", Args: "services deregister -id no", Code: 1,
@@ -124,8 +124,8 @@ func TestDeregisterOnAnotherNode(t *testing.T) {
 	}
 	clitest.Check(t, services.NewCommand, []clitest.Case{
 		{Name: "there", Args: "services deregister -node=n2 -id=web", Responses: node, Out: "Deregistered service: web\n"},
-		{Name: "no such id", Args: "services deregister -node=n2 -id=db", Code: 1, Responses: node, Err: "Error deregistering service \"db\": node \"n2\" has no service with that id\n"},
-		{Name: "no such node", Args: "services deregister -node=n3 -id=db", Code: 1, Responses: node, Err: "Error deregistering service \"db\": the catalog has no node \"n3\"\n"},
+		{Name: "no such id", Args: "services deregister -node=n2 -id=db", Code: 1, Responses: node, Err: "Error deregistering service \"db\": service ID not found on node \"n2\"\n"},
+		{Name: "no such node", Args: "services deregister -node=n3 -id=db", Code: 1, Responses: node, Err: "Error deregistering service \"db\": node \"n3\" not found in the catalog\n"},
 		{Name: "no id", Args: "services deregister -node=n2", Code: 1, Err: "Error: service deregistration requires either -id or files\n"},
 	})
 }

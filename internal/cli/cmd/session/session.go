@@ -12,7 +12,7 @@ import (
 
 // NewCommand returns `ctl session`.
 func NewCommand(f *cli.Factory) *cobra.Command {
-	return cli.Group("session", "Show and end the sessions that hold locks",
+	return cli.Group("session", "Manage the sessions that hold locks",
 		`ctl session list
 ctl session create -ttl 30s -name deploy
 ctl session destroy 1e5a1c7a-0c0e-4f4b-9d2c-5b8a3f1d2e4f`, newListCommand(f), newCreateCommand(f), newDestroyCommand(f))
@@ -39,7 +39,7 @@ func newListCommand(f *cli.Factory) *cobra.Command {
 	)
 	cmd := &cobra.Command{
 		Use:   "list [options] [NODE]",
-		Short: "List the sessions of all nodes, or of one",
+		Short: "List all sessions or the sessions on one node",
 		Example: `ctl session list
 ctl session list n1`,
 		Args: cobra.MaximumNArgs(1),
@@ -80,8 +80,9 @@ func newCreateCommand(f *cli.Factory) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "create [options]",
 		Short: "Create a session and print its ID",
-		Long: `Create a session and print its ID. It ends when its node or one of its checks fails or,
-with -ttl, if it is not renewed. "ctl lock" creates and renews its own session.`,
+		Long: `Create a session and print its ID. The session is invalidated if its node or one
+of its health checks fails. With -ttl, it also expires unless it is renewed.
+"ctl lock" creates and renews its own session.`,
 		Example: `ctl session create -ttl 30s -name deploy
 ctl kv put -acquire -session=$(ctl session create) deploy/lock me`,
 		Args: cli.NoArguments,
@@ -106,11 +107,11 @@ ctl kv put -acquire -session=$(ctl session create) deploy/lock me`,
 		},
 	}
 	flags := cmd.Flags()
-	flags.StringVar(&s.Name, "name", "", "`NAME` to show in lists")
-	flags.StringVar(&s.Node, "node", "", "`NODE` to which the session is bound; that of the agent if empty")
-	flags.DurationVar(&ttl, "ttl", 0, "`TIME` after which the session may end if it is not renewed; 0 is no limit")
-	flags.DurationVar(&delay, "lock-delay", 15*time.Second, "`TIME` for which its keys cannot be locked after it has failed")
-	flags.StringVar(&s.Behavior, "behavior", "release", "what happens to its keys at its end: `release` or delete")
+	flags.StringVar(&s.Name, "name", "", "human-readable `NAME` for the session")
+	flags.StringVar(&s.Node, "node", "", "`NODE` to bind the session to (default: the agent's node)")
+	flags.DurationVar(&ttl, "ttl", 0, "`DURATION` after which the session can expire unless renewed; 0 disables the TTL")
+	flags.DurationVar(&delay, "lock-delay", 15*time.Second, "`DURATION` before the session's locks can be reacquired after it is invalidated")
+	flags.StringVar(&s.Behavior, "behavior", "release", "`ACTION` to take on locked keys when the session is invalidated: release or delete")
 	conn = f.ConnectServer(cmd)
 	change = f.Change(cmd, conn)
 	return cmd
@@ -121,19 +122,20 @@ func newDestroyCommand(f *cli.Factory) *cobra.Command {
 	var change *cli.Change
 	cmd := &cobra.Command{
 		Use:   "destroy [options] ID...",
-		Short: "End sessions and their locks",
-		Long: `End sessions. The keys that they hold are unlocked or, if the session was created with
-the behavior delete, deleted. Their holders lose the lock without being asked.`,
+		Short: "Destroy sessions and release their locks",
+		Long: `Destroy sessions and release the locks they hold. If a session was created with
+-behavior delete, its locked keys are deleted instead. Lock holders lose their
+locks without warning.`,
 		Example: `ctl session destroy 1e5a1c7a-0c0e-4f4b-9d2c-5b8a3f1d2e4f`,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if len(args) == 0 {
-				return cli.Usagef(cmd, "The ID of a session is missing; ctl session list shows them")
+				return cli.Usagef(cmd, "Missing session ID; run `ctl session list` to find it")
 			}
 			client, err := conn.Client()
 			if err != nil {
 				return err
 			}
-			if ok, err := change.Begin("destroy the sessions %s", strings.Join(args, ", ")); !ok || err != nil {
+			if ok, err := change.Begin("destroy sessions %s", strings.Join(args, ", ")); !ok || err != nil {
 				return err
 			}
 			for _, id := range args {
@@ -142,7 +144,7 @@ the behavior delete, deleted. Their holders lose the lock without being asked.`,
 					return cli.Failf("Error reading session %s: %w", id, err)
 				}
 				if found == nil {
-					return cli.Failf("Error! There is no session %q", id)
+					return cli.Failf("Error! Session %q not found", id)
 				}
 				if _, err := client.Session().Destroy(id, conn.WriteOptions(cmd.Context())); err != nil {
 					return cli.Failf("Error destroying session %s: %w", id, err)

@@ -41,10 +41,10 @@ func TestDestroyReportsExactlyWhatItDestroyed(t *testing.T) {
 		destroyed  []string // the IDs in requests
 		out, err   string
 	}{
-		{"an ID is required", "-yes", nil, "", "The ID of a session is missing"},
-		{"a confirmation is required", "a", nil, "", "give --yes"},
+		{"an ID is required", "-yes", nil, "", "Missing session ID"},
+		{"a confirmation is required", "a", nil, "", "pass --yes"},
 		{"a confirmed session is destroyed", "-yes a", []string{"a"}, "Destroyed session: a\n", ""},
-		{"an unknown session stops the rest", "-yes gone a", nil, "", `There is no session "gone"`},
+		{"an unknown session stops the rest", "-yes gone a", nil, "", `Session "gone" not found`},
 		{
 			"a denial keeps earlier results",
 			"-yes a b", []string{"a", "b"}, "Destroyed session: a\n", "Permission denied",

@@ -14,8 +14,9 @@ func newAgentStubCommand() *cobra.Command {
 		Hidden:             true,
 		DisableFlagParsing: true,
 		RunE: func(*cobra.Command, []string) error {
-			return cli.Failf("The leader saves scheduled snapshots itself, so no other process is needed: copy the block snapshot_agent " +
-				"to the configuration of the servers, and run \"ctl reload\" there (docs/how-to/backup-and-restore.md). Nothing was done")
+			return cli.Failf("The leader saves scheduled snapshots, so no separate snapshot agent is needed and none was " +
+				"started. Copy the snapshot_agent block to the server configuration and run \"ctl reload\" on each server " +
+				"(see docs/how-to/backup-and-restore.md)")
 		},
 	}
 }

@@ -48,9 +48,10 @@ func newInspectCommand(f *cli.Factory) *cobra.Command {
 	var kvOpts kvDetailOptions
 	cmd := &cobra.Command{
 		Use:   "inspect [options] FILE",
-		Short: "Show what a snapshot contains",
-		Long: `Verify a snapshot and show its index, and the number and size of its rows by table.
-No agent is needed. FILE may be a pipe, or - for standard input.`,
+		Short: "Verify a snapshot and summarize its contents",
+		Long: `Verify a snapshot, then show its Raft index and the row count and size of each
+table. This command does not require an agent. FILE can be a pipe, or - for
+stdin.`,
 		Example: `ctl snapshot inspect backup.snap
 ctl snapshot inspect -kvdetails -kvdepth 1 backup.snap
 ctl snapshot inspect -format json backup.snap`,
@@ -70,9 +71,9 @@ ctl snapshot inspect -format json backup.snap`,
 			return cli.ShowDocument(out, sizeStatView, c, c.Stats, c.writeText)
 		},
 	}
-	cmd.Flags().BoolVar(&kvOpts.enabled, "kvdetails", false, "also show the size of keys")
-	cmd.Flags().IntVar(&kvOpts.depth, "kvdepth", 2, "group keys by their first `N` parts")
-	cmd.Flags().StringVar(&kvOpts.filter, "kvfilter", "", "only keys that begin with `PREFIX`")
+	cmd.Flags().BoolVar(&kvOpts.enabled, "kvdetails", false, "include a size breakdown of KV keys")
+	cmd.Flags().IntVar(&kvOpts.depth, "kvdepth", 2, "group KV keys by their first `N` path segments")
+	cmd.Flags().StringVar(&kvOpts.filter, "kvfilter", "", "include only KV keys that start with `PREFIX`")
 	out = f.Output(cmd)
 	return cmd
 }
@@ -116,7 +117,7 @@ func inspectSnapshot(r io.Reader, kvOpts kvDetailOptions) (*inspectResult, error
 			}
 			var e kv.Entry
 			if _, err := e.UnmarshalMsg(row); err != nil {
-				return fmt.Errorf("a key: %w", err)
+				return fmt.Errorf("decode KV entry: %w", err)
 			}
 			if strings.HasPrefix(e.Key, kvOpts.filter) {
 				prefixes.addRow(truncateKeyToDepth(e.Key, kvOpts.depth), len(row))

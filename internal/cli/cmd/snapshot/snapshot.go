@@ -19,7 +19,7 @@ import (
 
 // NewCommand returns `ctl snapshot`.
 func NewCommand(f *cli.Factory) *cobra.Command {
-	return cli.Group("snapshot", "Save and restore the state of the servers",
+	return cli.Group("snapshot", "Back up and restore cluster state",
 		`ctl snapshot save backup.snap
 ctl snapshot inspect backup.snap
 ctl snapshot restore backup.snap`, newSaveCommand(f), newRestoreCommand(f), newInspectCommand(f), newAgentStubCommand())
@@ -82,14 +82,16 @@ func newSaveCommand(f *cli.Factory) *cobra.Command {
 	)
 	cmd := &cobra.Command{
 		Use:   "save [options] FILE",
-		Short: "Save the state of the servers to a file",
-		Long: `Save the state of the servers to a file: keys, sessions, the catalog, prepared
-queries and the certificate authority, with its private key. The file appears only
-after it was received completely and verified. With -stale, any server answers, also
-without a leader.
+		Short: "Save a snapshot of the cluster state to a file",
+		Long: `Save a snapshot of the cluster state to a file. The snapshot includes the KV
+store, sessions, the catalog, prepared queries, and the CA with its private key.
+The file is created only after the snapshot has been fully downloaded and
+verified. With -stale, any server can respond, even if the cluster has no
+leader.
 
-FILE may be a pipe, a device, or - for standard output. These receive the snapshot
-before it is verified, so check the exit code. Symbolic links are followed.`,
+FILE can be a pipe, a device, or - for stdout. In these cases the snapshot is
+written before it is verified, so check the exit code. Symbolic links are
+followed.`,
 		Example: `ctl snapshot save backup.snap
 ctl snapshot save -append-filename version,dc backup.snap
 ctl snapshot save - | ssh vault01 'cat > backup.snap'`,
@@ -99,7 +101,7 @@ ctl snapshot save - | ssh vault01 'cat > backup.snap'`,
 			}
 			name := args[0]
 			if name == standardStream && len(nameParts) > 0 {
-				return cli.Usagef(cmd, "-append-filename needs a file name, not -")
+				return cli.Usagef(cmd, "-append-filename requires a file name, not -")
 			}
 			client, err := conn.Client()
 			if err != nil {
@@ -138,7 +140,8 @@ ctl snapshot save - | ssh vault01 'cat > backup.snap'`,
 			return err
 		},
 	}
-	cmd.Flags().StringSliceVar(&nameParts, "append-filename", nil, "add `PARTS` to the file's name: version, dc, node or status, separated by commas")
+	cmd.Flags().StringSliceVar(&nameParts, "append-filename", nil, "comma-separated `FIELDS` to append to the file name: "+
+		"version, dc, node or status")
 	progress = f.Progress(cmd)
 	conn = f.ConnectServer(cmd)
 	return cmd
@@ -151,14 +154,14 @@ func appendFilenameParts(name string, parts []string, agentConfig map[string]any
 	for _, part := range parts {
 		key := map[string]string{"version": "Version", "dc": "Datacenter", "node": "NodeName", "status": "Server"}[strings.TrimSpace(part)]
 		if key == "" {
-			return "", cli.Failf("-append-filename: %q is not one of version, dc, node and status", part)
+			return "", cli.Failf("-append-filename: unknown field %q; expected version, dc, node or status", part)
 		}
 		value := fmt.Sprint(agentConfig[key])
 		if key == "Server" {
 			value = map[string]string{"true": "leader"}[value]
 		}
 		if strings.ContainsAny(value, `/\`) {
-			return "", cli.Failf("-append-filename: the agent reports %q as %s, which cannot be part of a file name", value, part)
+			return "", cli.Failf("-append-filename: the agent's value %q for %s cannot be used in a file name", value, part)
 		}
 		if value != "" {
 			name += "-" + value
@@ -203,13 +206,14 @@ func newRestoreCommand(f *cli.Factory) *cobra.Command {
 	)
 	cmd := &cobra.Command{
 		Use:   "restore [options] FILE",
-		Short: "Replace the state of the servers by that in a file",
-		Long: `Replace the state of all servers by that in a file, which "ctl snapshot save" wrote.
-The file is verified before anything changes. Everything written since it was saved is
-lost, except for services and checks, which their agents register again. The servers
-of the cluster stay as they are.
+		Short: "Restore the cluster state from a snapshot",
+		Long: `Restore the state of all servers from a snapshot created by "ctl snapshot save".
+The snapshot is verified before anything changes. All data written since the
+snapshot was taken is lost, except for services and health checks, which their
+agents register again. The set of servers in the cluster does not change.
 
-FILE may be a pipe, or - for standard input. These are first copied to a temporary file.`,
+FILE can be a pipe, or - for stdin. In these cases the snapshot is first copied
+to a temporary file.`,
 		Example: `ctl snapshot restore backup.snap`,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if len(args) != 1 {
@@ -232,7 +236,7 @@ FILE may be a pipe, or - for standard input. These are first copied to a tempora
 				if err != nil {
 					return err
 				}
-				if ok, err := change.Begin("replace the state of all servers by that of index %d in %s", meta.Index, args[0]); !ok || err != nil {
+				if ok, err := change.Begin("replace the state of all servers with the snapshot at index %d in %s", meta.Index, args[0]); !ok || err != nil {
 					return err
 				}
 				sent := &uploadProgressReader{Reader: file, progress: progress, bar: progress.Start(cli.Work{What: "Sending", Bytes: size})}

@@ -34,7 +34,7 @@ func buildArchive(t *testing.T) []byte {
 // TestAgent checks that operators who know Consul's snapshot agent learn what replaces it.
 func TestAgent(t *testing.T) {
 	got := clitest.Do(t, snapshot.NewCommand, clitest.Run{Args: []string{"snapshot", "agent", "-config-file=a.json"}})
-	if !strings.Contains(got.Err, "copy the block snapshot_agent to the configuration of the servers") || got.Code != 1 {
+	if !strings.Contains(got.Err, "Copy the snapshot_agent block to the server configuration") || got.Code != 1 {
 		t.Errorf("%+v", got)
 	}
 }

@@ -26,7 +26,7 @@ func isStandardOutput(s *iostreams.Streams, name string) bool {
 
 // withOutputWriter calls write with the destination of a snapshot, unless that is a terminal. See [outfile.Write].
 func withOutputWriter(s *iostreams.Streams, name string, write func(io.Writer) error) error {
-	errTerminal := cli.Failf("A snapshot is not written to a terminal: name a file, or redirect the output")
+	errTerminal := cli.Failf("cannot write a snapshot to a terminal; specify a file or redirect stdout")
 	if isStandardOutput(s, name) {
 		if s.OutTerminal {
 			return errTerminal
@@ -50,7 +50,7 @@ func withOutputWriter(s *iostreams.Streams, name string, write func(io.Writer) e
 func openInput(s *iostreams.Streams, name string) (io.ReadCloser, error) {
 	if name == standardStream {
 		if s.InTerminal {
-			return nil, cli.Failf("A snapshot is not read from a terminal: name a file, or redirect the input")
+			return nil, cli.Failf("cannot read a snapshot from a terminal; specify a file or redirect stdin")
 		}
 		return io.NopCloser(s.In), nil
 	}

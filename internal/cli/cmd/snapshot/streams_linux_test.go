@@ -22,8 +22,8 @@ func TestSaveToStandardOutput(t *testing.T) {
 	}{
 		{"only the snapshot", good, []string{"-"}, false, 0, good, "Saved and verified"},
 		{"a truncated download", good[:100], []string{"-"}, false, 1, good[:100], "Error verifying"},
-		{"a terminal", good, []string{"-"}, true, 1, "", "not written to a terminal"},
-		{"a terminal by its name", good, []string{"/dev/ptmx"}, false, 1, "", "not written to a terminal"},
+		{"a terminal", good, []string{"-"}, true, 1, "", "cannot write a snapshot to a terminal"},
+		{"a terminal by its name", good, []string{"/dev/ptmx"}, false, 1, "", "cannot write a snapshot to a terminal"},
 		{"a name to append to", good, []string{"-append-filename=dc", "-"}, false, 1, "", "-append-filename"},
 	} {
 		t.Run(c.name, func(t *testing.T) {

@@ -36,16 +36,15 @@ func newCertCreateCommand(f *cli.Factory) *cobra.Command {
 	o := &certOptions{f: f}
 	cmd := &cobra.Command{
 		Use:   "create [options]",
-		Short: "Create a certificate for a server, a client or commands",
-		Long: `Create a certificate and its key in two files in the working directory, such as
-dc1-server-consul-0.pem and dc1-server-consul-0-key.pem. They are signed by the
-authority that ` + "`ctl tls ca create`" + ` created there. Exactly one of -server,
--client and -cli must be given.
-
-A server's certificate has the name server.DATACENTER.DOMAIN, by which agents
-with verify_server_hostname recognise servers; install it on servers only. -node adds
-the name of the node that uses it. A client agent needs it to prove its node to the
-servers, which remote_acts requires.`,
+		Short: "Create a server, client or CLI certificate",
+		Long: "Create a certificate and its private key in the current directory, for example\n" +
+			"dc1-server-consul-0.pem and dc1-server-consul-0-key.pem. The certificate is\n" +
+			"signed by the CA that `ctl tls ca create` created in the same directory. Specify\n" +
+			"exactly one of -server, -client or -cli.\n\n" +
+			"A server certificate contains the name server.DATACENTER.DOMAIN, which agents\n" +
+			"with verify_server_hostname use to identify servers. Install it only on servers.\n\n" +
+			"Use -node to add the node name to the certificate. Client agents need this to\n" +
+			"prove their identity to the servers, which remote_operations requires.",
 		Example: `ctl tls cert create -server -dc dc1
 ctl tls cert create -client -node web1 -additional-ipaddress 10.0.0.7
 ctl tls cert create -cli`,
@@ -53,17 +52,17 @@ ctl tls cert create -cli`,
 		RunE: func(cmd *cobra.Command, _ []string) error { return o.runCertCreate(cmd) },
 	}
 	fl := cmd.Flags()
-	fl.BoolVar(&o.server, "server", false, "create a certificate for a server")
-	fl.BoolVar(&o.client, "client", false, "create a certificate for a client agent")
-	fl.BoolVar(&o.cli, "cli", false, "create a certificate for commands and other clients of the HTTP API")
-	fl.StringVar(&o.ca, "ca", domainPlaceholder+"-agent-ca.pem", "`FILE` with the authority's certificate; "+domainPlaceholder+" is the domain")
-	fl.StringVar(&o.key, "key", domainPlaceholder+"-agent-ca-key.pem", "`FILE` with the authority's key")
-	fl.StringVar(&o.datacenter, "dc", "dc1", "`NAME` of the datacenter the agent is in")
-	fl.StringVar(&o.domain, "domain", "consul", "`DOMAIN` of the cluster, as agents have it")
-	fl.StringVar(&o.node, "node", "", "`NAME` of the node the certificate is for, with -server or -client")
-	fl.IntVar(&o.days, "days", 365, "`DAYS` the certificate is valid for")
-	fl.StringArrayVar(&o.dnsNames, "additional-dnsname", nil, "additional DNS `NAME`; may be repeated")
-	fl.StringArrayVar(&o.addresses, "additional-ipaddress", nil, "additional IP `ADDRESS`; may be repeated")
+	fl.BoolVar(&o.server, "server", false, "create a server certificate")
+	fl.BoolVar(&o.client, "client", false, "create a client agent certificate")
+	fl.BoolVar(&o.cli, "cli", false, "create a certificate for the CLI and other HTTP API clients")
+	fl.StringVar(&o.ca, "ca", domainPlaceholder+"-agent-ca.pem", "CA certificate `FILE`; "+domainPlaceholder+" is replaced with the domain")
+	fl.StringVar(&o.key, "key", domainPlaceholder+"-agent-ca-key.pem", "CA private key `FILE`")
+	fl.StringVar(&o.datacenter, "dc", "dc1", "`NAME` of the agent's datacenter")
+	fl.StringVar(&o.domain, "domain", "consul", "cluster `DOMAIN`, as configured on the agents")
+	fl.StringVar(&o.node, "node", "", "with -server or -client: `NAME` of the node that will use the certificate")
+	fl.IntVar(&o.days, "days", 365, "number of `DAYS` the certificate is valid")
+	fl.StringArrayVar(&o.dnsNames, "additional-dnsname", nil, "additional DNS `NAME`; can be repeated")
+	fl.StringArrayVar(&o.addresses, "additional-ipaddress", nil, "additional IP `ADDRESS`; can be repeated")
 	o.change = f.FileChange(cmd)
 	return cmd
 }
@@ -81,7 +80,7 @@ func (o *certOptions) buildCertRequest(cmd *cobra.Command) (certgen.Options, err
 		}
 	}
 	if chosen != 1 {
-		return none, cli.Usagef(cmd, "Please provide either -server, -client, or -cli: %d of them were given", chosen)
+		return none, cli.Usagef(cmd, "Please provide either -server, -client, or -cli (got %d of them)", chosen)
 	}
 	domain, err := parseDomainFlag(cmd, o.domain)
 	if err != nil {
@@ -92,20 +91,20 @@ func (o *certOptions) buildCertRequest(cmd *cobra.Command) (certgen.Options, err
 	case o.days <= 0:
 		return none, cli.Usagef(cmd, "-days must be a positive number, not %d", o.days)
 	case !datacenterNamePattern().MatchString(dc):
-		return none, cli.Usagef(cmd, "-dc %q cannot be part of a name in a certificate: use letters, digits and -", o.datacenter)
+		return none, cli.Usagef(cmd, "-dc %q is not valid in a certificate name; use only letters, digits and hyphens", o.datacenter)
 	case o.node != "" && role == certgen.CLI:
-		return none, cli.Usagef(cmd, "-node is for certificates of agents, with -server or -client")
+		return none, cli.Usagef(cmd, "-node requires -server or -client")
 	case o.node != "" && !dnsNamePattern().MatchString(o.node), role == certgen.Client && strings.Contains(o.node, "*"):
-		return none, cli.Usagef(cmd, "-node %q cannot be part of a name in a certificate", o.node)
+		return none, cli.Usagef(cmd, "-node %q is not valid in a certificate name", o.node)
 	}
 	out := certgen.Options{Role: role, Datacenter: dc, Domain: domain, Node: o.node, Validity: time.Duration(o.days) * day}
 	for _, name := range o.dnsNames {
 		if name = strings.TrimSuffix(strings.TrimSpace(name), "."); !dnsNamePattern().MatchString(name) {
-			return none, cli.Usagef(cmd, "-additional-dnsname %q is not a DNS name", name)
+			return none, cli.Usagef(cmd, "-additional-dnsname %q is not a valid DNS name", name)
 		}
 		matchesServer := strings.HasPrefix(strings.ToLower(name), "server.") || strings.EqualFold(name, "*."+dc+"."+domain)
 		if role != certgen.Server && matchesServer {
-			return none, cli.Usagef(cmd, "-additional-dnsname %q identifies a server: a certificate created with -%s must not contain it", name, role)
+			return none, cli.Usagef(cmd, "-additional-dnsname %q identifies a server and is not allowed in a -%s certificate", name, role)
 		}
 		out.DNSNames = append(out.DNSNames, name)
 	}
@@ -131,14 +130,14 @@ func (o *certOptions) runCertCreate(cmd *cobra.Command) error {
 		return err
 	}
 	if notAfter := time.Now().Add(req.Validity); notAfter.After(ca.Cert.NotAfter) {
-		fmt.Fprintf(o.f.Streams.Err, "==> WARNING: %s is valid until %s only: this certificate becomes invalid at that time, too\n",
+		fmt.Fprintf(o.f.Streams.Err, "==> WARNING: %s expires on %s; this certificate will stop working at the same time\n",
 			caFile, ca.Cert.NotAfter.Format(time.DateOnly))
 	}
 	certFile, keyFile, err := nextUnusedFileNames(fmt.Sprintf("%s-%s-%s", req.Datacenter, req.Role, req.Domain))
 	if err != nil {
 		return err
 	}
-	if ok, err := o.change.Begin("create a certificate for a %s, valid for %d days and signed by %s, in %s and %s", req.Role, o.days, caFile, certFile, keyFile); !ok {
+	if ok, err := o.change.Begin("create a %s certificate, valid for %d days and signed by %s, in %s and %s", req.Role, o.days, caFile, certFile, keyFile); !ok {
 		return err
 	}
 	return o.issueAndSave(ca, req, certFile, keyFile, fmt.Sprintf("==> Using %s and %s", caFile, caKeyFile))
@@ -147,9 +146,9 @@ func (o *certOptions) runCertCreate(cmd *cobra.Command) error {
 // issueAndSave creates and saves the certificate, and reports the CA that signed it.
 func (o *certOptions) issueAndSave(ca *certgen.CA, req certgen.Options, certFile, keyFile, caMessage string) error {
 	if req.Role == certgen.Server {
-		if err := o.change.Printf(`==> WARNING: a server's certificate allows its owner to join the cluster as a
-    server and read all its data. Install it on servers only, and protect its
-    key like that of the authority.`); err != nil {
+		if err := o.change.Printf(`==> WARNING: anyone with a server certificate and its key can join the cluster
+    as a server and read all of its data. Install it only on servers, and
+    protect its key as carefully as the CA key.`); err != nil {
 			return err
 		}
 	}
@@ -166,11 +165,11 @@ func (o *certOptions) issueAndSave(ca *certgen.CA, req certgen.Options, certFile
 func loadCA(certFile, keyFile string) (*certgen.CA, error) {
 	cert, err := os.ReadFile(certFile)
 	if err != nil {
-		return nil, cli.Failf("the authority's certificate cannot be read: %w. Create one with `ctl tls ca create`, or give its file with -ca", err)
+		return nil, cli.Failf("cannot read the CA certificate: %w; create one with `ctl tls ca create`, or specify the file with -ca", err)
 	}
 	key, err := os.ReadFile(keyFile)
 	if err != nil {
-		return nil, cli.Failf("the authority's key cannot be read: %w. Give its file with -key", err)
+		return nil, cli.Failf("cannot read the CA key: %w; specify the file with -key", err)
 	}
 	return certgen.LoadCA(certFile, cert, keyFile, key)
 }
@@ -183,5 +182,5 @@ func nextUnusedFileNames(prefix string) (certFile, keyFile string, err error) {
 			return certFile, keyFile, nil
 		}
 	}
-	return "", "", cli.Failf("this directory already contains %d certificates %s-*.pem: use another directory", maxFiles, prefix)
+	return "", "", cli.Failf("this directory already contains %d certificates named %s-*.pem; use a different directory", maxFiles, prefix)
 }

@@ -47,21 +47,23 @@ func newInspectCommand(f *cli.Factory) *cobra.Command {
 	o := &inspectOptions{}
 	cmd := &cobra.Command{
 		Use:   "inspect [options] FILE|HOST:PORT...",
-		Short: "Show certificates and what they are valid for in a cluster",
-		Long: `Show certificates from files or as a TLS port presents them: names, validity, key and
-which roles in a cluster each is valid for. With -ca-file, also verify that the first
-one was issued by that authority. Exits 1 if a certificate is expired, not yet valid
-or of another authority.
+		Short: "Inspect and verify TLS certificates",
+		Long: `Show the certificates in a file or presented by a TLS endpoint, including their
+names, validity period, key and the cluster roles they are valid for. With
+-ca-file, also verify that the first certificate was issued by that CA. The exit
+code is 1 if a certificate has expired, is not yet valid or was issued by a
+different CA.
 
-A private key in a file is only checked to match the certificate in the same file.`,
+If a file contains a private key, the command only checks that it matches the
+certificate in that file.`,
 		Example: `ctl tls inspect dc1-server-consul-0.pem
 ctl tls inspect -ca-file consul-agent-ca.pem 10.0.0.1:8300 10.0.0.1:8501`,
 		RunE: func(cmd *cobra.Command, args []string) error { return o.runInspect(cmd, args) },
 	}
 	fl := cmd.Flags()
-	fl.StringVar(&o.ca, "ca-file", "", "`FILE` with the authority that must have issued the first certificate")
-	fl.StringVar(&o.cert, "client-cert", "", "`FILE` with a certificate to present to a port")
-	fl.StringVar(&o.key, "client-key", "", "`FILE` with its key")
+	fl.StringVar(&o.ca, "ca-file", "", "CA certificate `FILE` to verify the first certificate against")
+	fl.StringVar(&o.cert, "client-cert", "", "client certificate `FILE` to present to the endpoint")
+	fl.StringVar(&o.key, "client-key", "", "private key `FILE` for the client certificate")
 	fl.StringVar(&o.serverName, "tls-server-name", "", "`NAME` that the first certificate must be valid for")
 	o.out = f.Output(cmd)
 	return cmd
@@ -69,7 +71,7 @@ ctl tls inspect -ca-file consul-agent-ca.pem 10.0.0.1:8300 10.0.0.1:8501`,
 
 func (o *inspectOptions) runInspect(cmd *cobra.Command, args []string) error {
 	if len(args) == 0 {
-		return cli.Usagef(cmd, "Give at least one file, or a port as HOST:PORT")
+		return cli.Usagef(cmd, "specify at least one file or HOST:PORT address")
 	}
 	var roots *x509.CertPool
 	if o.ca != "" {
@@ -145,7 +147,7 @@ var certView = cli.View[certRow]{
 		{Name: "Serial", Wide: true, Value: func(r certRow) string { return r.Serial }},
 		{Name: "SHA-256", Wide: true, Value: func(r certRow) string { return r.Fingerprint }},
 		{Name: "Key", Wide: true, Value: func(r certRow) string { return r.Key }},
-		{Name: "May be", Wide: true, Value: func(r certRow) string { return strings.Join(r.Roles, ", ") }},
+		{Name: "Roles", Wide: true, Value: func(r certRow) string { return strings.Join(r.Roles, ", ") }},
 	},
 }
 
@@ -173,7 +175,7 @@ func (o *inspectOptions) inspectFileOrAddress(ctx context.Context, arg string, r
 	}
 	out.Problems = append(out.Problems, o.findCertProblems(certs, roots)...)
 	if roots != nil {
-		out.Chain = "leads to " + o.ca
+		out.Chain = "verified against " + o.ca
 		if err := verifyChainIgnoringExpiry(certs, roots); err != nil {
 			out.Chain = err.Error()
 		}
@@ -199,7 +201,7 @@ func (o *inspectOptions) findCertProblems(certs []*x509.Certificate, roots *x509
 	}
 	if roots != nil {
 		if err := verifyChainIgnoringExpiry(certs, roots); err != nil {
-			all = append(all, fmt.Sprintf("was not issued by %s: %v", o.ca, err))
+			all = append(all, fmt.Sprintf("not issued by %s: %v", o.ca, err))
 		}
 	}
 	return all
@@ -230,7 +232,7 @@ func readPEMFile(name string) (certs []*x509.Certificate, key []byte, err error)
 		case block.Type == "CERTIFICATE":
 			c, err := x509.ParseCertificate(block.Bytes)
 			if err != nil {
-				return nil, nil, cli.Failf("%s: certificate %d is damaged: %w", name, len(certs)+1, err)
+				return nil, nil, cli.Failf("%s: certificate %d is corrupt: %w", name, len(certs)+1, err)
 			}
 			certs = append(certs, c)
 		case strings.HasSuffix(block.Type, "PRIVATE KEY"):
@@ -241,7 +243,7 @@ func readPEMFile(name string) (certs []*x509.Certificate, key []byte, err error)
 	case len(certs) == 0 && key != nil:
 		return nil, nil, cli.Failf("%s contains a private key but no certificate", name)
 	case len(certs) == 0:
-		return nil, nil, cli.Failf("%s contains no certificate in PEM format", name)
+		return nil, nil, cli.Failf("no PEM certificate found in %s", name)
 	}
 	return certs, key, nil
 }
@@ -291,7 +293,7 @@ func (o *inspectOptions) fetchPresentedCertificates(ctx context.Context, address
 	case err != nil:
 		return nil, "", cli.Failf("TLS handshake with %s: %w", address, err)
 	}
-	return nil, "", cli.Failf("%s presents no certificate", address)
+	return nil, "", cli.Failf("%s did not present a certificate", address)
 }
 
 // writeFinding writes a finding as text.
@@ -304,7 +306,7 @@ func writeFinding(w io.Writer, f Finding) {
 	}
 	for i, c := range f.Certificates {
 		if i > 0 {
-			fmt.Fprintf(w, "  certificate %d of the chain\n", i+1)
+			fmt.Fprintf(w, "  certificate %d in the chain\n", i+1)
 		}
 		line("Subject", c.Subject)
 		line("Issuer", c.Issuer)
@@ -319,7 +321,7 @@ func writeFinding(w io.Writer, f Finding) {
 		line("Signed with", c.Signature)
 		line("Usages", strings.Join(c.Usages, ", "))
 		for _, r := range c.Roles {
-			line("May be", r)
+			line("Role", r)
 		}
 	}
 	line("Connection", f.Connection)

@@ -22,10 +22,10 @@ const day = 24 * time.Hour
 
 // NewCommand returns `ctl tls` with its subcommands.
 func NewCommand(f *cli.Factory) *cobra.Command {
-	return cli.Group("tls", "Create and inspect certificates of agents", `ctl tls ca create
+	return cli.Group("tls", "Create and inspect TLS certificates", `ctl tls ca create
 ctl tls cert create -server -dc dc1
 ctl tls inspect -ca-file consul-agent-ca.pem 10.0.0.1:8300`,
-		cli.Group("ca", "Create a certificate authority", `ctl tls ca create
+		cli.Group("ca", "Create a certificate authority (CA)", `ctl tls ca create
 ctl tls ca create -domain example -days 3650`, newCACreateCommand(f)),
 		cli.Group("cert", "Create certificates", `ctl tls cert create -server -dc dc1
 ctl tls cert create -client
@@ -46,23 +46,25 @@ func newCACreateCommand(f *cli.Factory) *cobra.Command {
 	o := &caOptions{}
 	cmd := &cobra.Command{
 		Use:   "create [options]",
-		Short: "Create a certificate authority in the working directory",
-		Long: `Create a certificate authority for the agents of a cluster, in two files in the
-working directory: DOMAIN-agent-ca.pem, which every agent needs, and
-DOMAIN-agent-ca-key.pem, which no agent needs. The key can sign certificates for new
-servers: keep it off the machines of the cluster.`,
+		Short: "Create a CA in the current directory",
+		Long: `Create a certificate authority (CA) for a cluster's agents. The command writes
+two files to the current directory: the CA certificate, DOMAIN-agent-ca.pem, and
+its private key, DOMAIN-agent-ca-key.pem. Every agent needs the certificate, but
+none needs the key. The key can sign certificates for new servers, so do not
+store it on cluster hosts.`,
 		Example: `ctl tls ca create
 ctl tls ca create -domain example -days 3650 -name-constraint`,
 		Args: cli.NoArguments,
 		RunE: func(cmd *cobra.Command, _ []string) error { return o.runCACreate(cmd) },
 	}
 	fl := cmd.Flags()
-	fl.IntVar(&o.days, "days", 1825, "`DAYS` the authority is valid for")
-	fl.StringVar(&o.domain, "domain", "consul", "`DOMAIN` of the cluster, as agents have it")
-	fl.StringVar(&o.commonName, "common-name", "", "common `NAME` of the authority (default: Consul Agent CA and its serial number)")
-	fl.StringVar(&o.cluster, "cluster-id", "", "`ID` of the cluster, written into the certificate as a SPIFFE URI")
-	fl.BoolVar(&o.constrain, "name-constraint", false, "restrict the authority to names of the domain and localhost")
-	fl.StringArrayVar(&o.constraints, "additional-name-constraint", nil, "with -name-constraint, another `DOMAIN` whose names it may sign; may be repeated")
+	fl.IntVar(&o.days, "days", 1825, "number of `DAYS` the CA is valid")
+	fl.StringVar(&o.domain, "domain", "consul", "cluster `DOMAIN`, as configured on the agents")
+	fl.StringVar(&o.commonName, "common-name", "", "common `NAME` of the CA (default: Consul Agent CA followed by the serial number)")
+	fl.StringVar(&o.cluster, "cluster-id", "", "cluster `ID` to embed in the certificate as a SPIFFE URI")
+	fl.BoolVar(&o.constrain, "name-constraint", false, "restrict the CA to signing localhost and names in the cluster domain")
+	fl.StringArrayVar(&o.constraints, "additional-name-constraint", nil, "with -name-constraint: additional `DOMAIN` the CA can sign "+
+		"for; can be repeated")
 	o.change = f.FileChange(cmd)
 	return cmd
 }
@@ -86,7 +88,7 @@ func (o *caOptions) runCACreate(cmd *cobra.Command) error {
 	if err := checkFilesAbsent(certFile, keyFile); err != nil {
 		return err
 	}
-	if ok, err := o.change.Begin("create a certificate authority for the domain %s, valid for %d days, in %s and %s", domain, o.days, certFile, keyFile); !ok {
+	if ok, err := o.change.Begin("create a CA for the domain %s, valid for %d days, in %s and %s", domain, o.days, certFile, keyFile); !ok {
 		return err
 	}
 	ca, err := certgen.NewCA(certgen.CAOptions{
@@ -102,7 +104,7 @@ func (o *caOptions) runCACreate(cmd *cobra.Command) error {
 func parseDomainFlag(cmd *cobra.Command, text string) (string, error) {
 	domain := certgen.NormalizeDomain(text)
 	if domain == "" || strings.ContainsAny(domain, "/\\ \t\n*") || strings.HasPrefix(domain, ".") {
-		return "", cli.Usagef(cmd, "-domain %q is not the name of a domain", text)
+		return "", cli.Usagef(cmd, "-domain %q is not a valid domain name", text)
 	}
 	return domain, nil
 }
@@ -111,7 +113,7 @@ func parseDomainFlag(cmd *cobra.Command, text string) (string, error) {
 func checkFilesAbsent(files ...string) error {
 	for _, name := range files {
 		if _, err := os.Lstat(name); err == nil {
-			return cli.Failf("%s already exists. Nothing was written: move it away, or use another directory", name)
+			return cli.Failf("%s already exists. Nothing was written; move the file or use a different directory", name)
 		}
 	}
 	return nil

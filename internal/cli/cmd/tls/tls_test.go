@@ -67,7 +67,7 @@ func TestCreateAndInspect(t *testing.T) {
 		t.Errorf("files: %v", modes)
 	}
 	got = mustRunTLS(t, "inspect", "-ca-file", "consul-agent-ca.pem", "dc1-server-consul-1.pem")
-	for _, want := range []string{"server.dc1.consul, n7.server.dc1.consul, localhost", "127.0.0.1", "server of datacenter dc1", "leads to consul-agent-ca.pem", "ECDSA P-256"} {
+	for _, want := range []string{"server.dc1.consul, n7.server.dc1.consul, localhost", "127.0.0.1", "server in datacenter dc1", "verified against consul-agent-ca.pem", "ECDSA P-256"} {
 		if !strings.Contains(got.Out, want) {
 			t.Errorf("inspect does not say %q:\n%s", want, got.Out)
 		}
@@ -77,10 +77,10 @@ func TestCreateAndInspect(t *testing.T) {
 // TestDryRuns checks that a dry run reports the same errors and writes no file.
 func TestDryRuns(t *testing.T) {
 	t.Chdir(t.TempDir())
-	if got := mustRunTLS(t, "ca", "create", "-dry-run"); got.Out != "Dry run, nothing was changed. Would create a certificate authority for the domain consul, valid for 1825 days, in consul-agent-ca.pem and consul-agent-ca-key.pem\n" {
+	if got := mustRunTLS(t, "ca", "create", "-dry-run"); got.Out != "Dry run, nothing was changed. Would create a CA for the domain consul, valid for 1825 days, in consul-agent-ca.pem and consul-agent-ca-key.pem\n" {
 		t.Errorf("ca create: %q", got.Out)
 	}
-	if got := runTLS(t, "cert", "create", "-client", "-dry-run"); got.Code != 1 || !strings.HasPrefix(got.Err, "the authority's certificate cannot be read") {
+	if got := runTLS(t, "cert", "create", "-client", "-dry-run"); got.Code != 1 || !strings.HasPrefix(got.Err, "cannot read the CA certificate") {
 		t.Errorf("cert create without an authority: %+v", got)
 	}
 	if got := mustRunTLS(t, "ca", "create", "-o", "name"); got.Out != "consul-agent-ca.pem\nconsul-agent-ca-key.pem\n" {
@@ -127,18 +127,18 @@ func TestBadInput(t *testing.T) {
 		{"constraint without constraints", []string{"ca", "create", "-domain", "d", "-additional-name-constraint", "x"}, "requires -name-constraint"},
 		{"no role", []string{"cert", "create"}, "Please provide either -server, -client, or -cli"},
 		{"two roles", []string{"cert", "create", "-server", "-cli"}, "Please provide either -server, -client, or -cli"},
-		{"node of the command line", []string{"cert", "create", "-cli", "-node", "x"}, "-node is for certificates of agents"},
-		{"wildcard as the node of a client", []string{"cert", "create", "-client", "-node", "*.x"}, "cannot be part of a name"},
-		{"wildcard that matches the servers", []string{"cert", "create", "-client", "-additional-dnsname", "*.DC1.consul"}, "identifies a server"},
+		{"node of the command line", []string{"cert", "create", "-cli", "-node", "x"}, "-node requires -server or -client"},
+		{"wildcard as the node of a client", []string{"cert", "create", "-client", "-node", "*.x"}, "is not valid in a certificate name"},
+		{"wildcard that matches the servers", []string{"cert", "create", "-client", "-additional-dnsname", "*.DC1.consul"}, "is reserved for servers"},
 		{"no address", []string{"cert", "create", "-client", "-additional-ipaddress", "10.0.0"}, `"10.0.0" is not an IP address`},
-		{"no DNS name", []string{"cert", "create", "-client", "-additional-dnsname", "a b"}, `"a b" is not a DNS name`},
-		{"client that calls itself a server", []string{"cert", "create", "-client", "-additional-dnsname", "server.dc1.consul"}, "must not contain it"},
-		{"datacenter with an underscore", []string{"cert", "create", "-server", "-dc", "a_b"}, "cannot be part of a name"},
+		{"no DNS name", []string{"cert", "create", "-client", "-additional-dnsname", "a b"}, `"a b" is not a valid DNS name`},
+		{"client that calls itself a server", []string{"cert", "create", "-client", "-additional-dnsname", "server.dc1.consul"}, "is not allowed in a -client certificate"},
+		{"datacenter with an underscore", []string{"cert", "create", "-server", "-dc", "a_b"}, "is not valid in a certificate name"},
 		{"no such authority", []string{"cert", "create", "-server", "-domain", "gone"}, "gone-agent-ca.pem: no such file"},
-		{"key of another authority", []string{"cert", "create", "-server", "-key", "other-agent-ca-key.pem"}, "is not the key of"},
+		{"key of another authority", []string{"cert", "create", "-server", "-key", "other-agent-ca-key.pem"}, "does not match certificate"},
 		{"outside of the constraints", []string{"cert", "create", "-client", "-domain", "strict", "-additional-dnsname", "www.test"}, "www.test"},
 		{"argument", []string{"ca", "create", "x"}, "Too many arguments"},
-		{"inspect nothing", []string{"inspect"}, "Give at least one file"},
+		{"inspect nothing", []string{"inspect"}, "specify at least one file"},
 		{"inspect no file", []string{"inspect", "gone.pem"}, "no such file"},
 		{"inspect a key", []string{"inspect", "consul-agent-ca-key.pem"}, "a private key but no certificate"},
 	}
@@ -205,7 +205,7 @@ func TestInspectReportsProblems(t *testing.T) {
 		{"good", []string{"-ca-file", root, put("good.pem", good, goodKey)}, []string{}},
 		{"expired", []string{put("old.pem", old)}, []string{"expired 1h"}},
 		{"not yet valid", []string{put("early.pem", early)}, []string{"not yet valid"}},
-		{"of another authority", []string{"-ca-file", root, put("foreign.pem", foreign)}, []string{"was not issued by"}},
+		{"of another authority", []string{"-ca-file", root, put("foreign.pem", foreign)}, []string{"not issued by"}},
 		{"key of another", []string{put("mixed.pem", good, foreignKey)}, []string{"does not match the certificate"}},
 		{"for another name", []string{"-tls-server-name", "server.dc2.consul", put("name.pem", good)}, []string{"server.dc2.consul"}},
 	}

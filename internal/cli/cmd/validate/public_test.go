@@ -151,7 +151,7 @@ func formatOutcome(warnings []config.Warning, err error) string {
 	for _, w := range warnings {
 		key := "`" + w.Key + "`"
 		switch {
-		case strings.Contains(w.Text, "no effect"), strings.Contains(w.Text, "is ignored"):
+		case strings.Contains(w.Text, "no effect"), strings.Contains(w.Text, "ignored"), strings.Contains(w.Text, "ignoring"):
 			idle = append(idle, key)
 		case strings.Contains(w.Text, "deprecated"):
 			old = append(old, key)

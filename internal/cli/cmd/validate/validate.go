@@ -42,19 +42,22 @@ func NewCommand(f *cli.Factory) *cobra.Command {
 	o := &validateOptions{f: f}
 	cmd := &cobra.Command{
 		Use:   "validate [options] FILE_OR_DIR...",
-		Short: "Check configuration files",
-		Long: `Check configuration files as the agent does when it starts, without starting one.
-Several files and directories are merged in the order given. Services, checks, watches,
-listen addresses and certificate files are checked, too, because the agent does not
-start if one of them is invalid. Problems of this machine only, such as no address to
-advertise, are warnings.
-Exits 0 if the configuration is valid, with or without warnings.`,
+		Short: "Validate agent configuration files",
+		Long: `Validate configuration files without starting an agent. Multiple files and
+directories are merged in the order you list them.
+
+The command runs the same validation as the agent does at startup, including
+services, health checks, watches, listen addresses and certificate files.
+Problems specific to the local host, such as having no address to advertise, are
+reported as warnings.
+
+The exit code is 0 if the configuration is valid, even if there are warnings.`,
 		Example: `ctl validate /etc/ctl.d
 ctl validate -quiet server.json && ctl reload`,
 		RunE: func(cmd *cobra.Command, args []string) error { return o.runValidate(cmd, args) },
 	}
 	cmd.Flags().BoolVar(&o.quiet, "quiet", false, "print nothing if the configuration is valid")
-	cmd.Flags().StringVar(&o.fileFormat, "config-format", "", "`FORMAT` of every file, whatever its name: hcl or json")
+	cmd.Flags().StringVar(&o.fileFormat, "config-format", "", "parse all files as `FORMAT`, regardless of extension: hcl or json")
 	o.out = f.Output(cmd)
 	return cmd
 }
@@ -157,7 +160,7 @@ func validateOnHost(c *config.Config, host config.Host) (*config.Runtime, []conf
 	found.addResult(warnings, err)
 	found.problems = slices.DeleteFunc(found.problems, func(p config.Problem) bool {
 		if p.Here { // the configuration may be for another host
-			found.warnings = append(found.warnings, config.Warning{Where: p.Where, Key: p.Key, Text: "the agent cannot start on this machine: " + p.What})
+			found.warnings = append(found.warnings, config.Warning{Where: p.Where, Key: p.Key, Text: "the agent cannot start on this host: " + p.What})
 		}
 		return p.Here
 	})
@@ -215,7 +218,8 @@ func nonLocalAddressWarnings(rt *config.Runtime) []config.Warning {
 		if err == nil {
 			_ = listener.Close() // the listener was only a probe
 		} else if errors.Is(err, syscall.EADDRNOTAVAIL) {
-			warnings = append(warnings, config.Warning{Where: rt.Origin(settingByAddr[ip]), Key: settingByAddr[ip], Text: fmt.Sprintf("the agent cannot start on this machine, which does not have the address %s", ip)})
+			warnings = append(warnings, config.Warning{Where: rt.Origin(settingByAddr[ip]), Key: settingByAddr[ip], Text: fmt.Sprintf("the agent cannot start on this host: address %s is not "+
+				"assigned to any interface", ip)})
 		}
 	}
 	return warnings
@@ -231,7 +235,8 @@ func validateServiceDefinitions(c *config.Config) ([]config.Warning, error) {
 		return d.Warnings, d.Orphans
 	}
 	for _, p := range d.Orphans {
-		d.Warnings = append(d.Warnings, config.Warning{Where: p.Where, Key: p.Key, Text: p.What + "; the agent starts only if this service was registered over HTTP"})
+		d.Warnings = append(d.Warnings, config.Warning{Where: p.Where, Key: p.Key, Text: p.What + "; the agent will start only if this service was registered " +
+			"through the HTTP API"})
 	}
 	return d.Warnings, nil
 }

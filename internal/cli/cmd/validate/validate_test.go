@@ -52,7 +52,7 @@ func TestValidate(t *testing.T) {
 		{"unknown extension", "@/good.txt", 1, "", "unknown extension", true},
 		{"format given", "-config-format hcl @/good.txt", 0, "Configuration is valid!\n", "", false},
 		{"unknown format", "-config-format yaml @/good.txt", 1, "", `-config-format must be hcl or json, not "yaml"`, true},
-		{"missing file", "@/nope.json", 1, "", "Config validation failed: @/nope.json: cannot be read", true},
+		{"missing file", "@/nope.json", 1, "", "Config validation failed: @/nope.json: cannot read", true},
 		{"no argument", "", 1, "", "Must specify at least one config file or directory\n", true},
 	} {
 		t.Run(c.name, func(t *testing.T) {
@@ -87,8 +87,8 @@ func TestRejectsWhatTheAgentRejects(t *testing.T) {
 		{"HTTP on a socket that is a file", `"addresses": {"http": "unix://@/c.json"}`, "c.json exists and is not a socket"},
 		{"data_dir that is a file", `"data_dir": "@/c.json"`, "c.json is not a directory"},
 		{"a file of authorities that is missing", `"tls": {"defaults": {"ca_file": "/nope"}}`, "tls.internal_rpc.ca_file: open /nope"},
-		{"nothing to verify with", `"server": true, "tls": {"internal_rpc": {"verify_incoming": true}}`, "certificates cannot be verified"},
-		{"a check of no service", `"check": {"name": "a", "ttl": "1s", "service_id": "web"}`, `no file declares the service "web"`},
+		{"nothing to verify with", `"server": true, "tls": {"internal_rpc": {"verify_incoming": true}}`, "requires a CA to verify certificates"},
+		{"a check of no service", `"check": {"name": "a", "ttl": "1s", "service_id": "web"}`, `service "web" is not defined in any configuration file`},
 		{"an interface that other machines have", `"bind_addr": "{{ GetInterfaceIP \"no0\" }}"`, ""},
 	} {
 		t.Run(c.name, func(t *testing.T) {

@@ -31,7 +31,7 @@ func NewCommand(f *cli.Factory) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "version [options]",
 		Short: "Show the version",
-		Long:  "Show the version of this program and the version of Consul it is compatible with.",
+		Long:  "Show the ctl version and the Consul version that it is compatible with.",
 		Example: `ctl version
 ctl version -format json`,
 		Args: cli.NoArguments,

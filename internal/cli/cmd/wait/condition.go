@@ -21,7 +21,7 @@ const servicePrefix = "service/"
 
 func parseCondition(args []string) (condition, error) {
 	if len(args) == 0 {
-		return nil, fmt.Errorf("a condition is missing: leader, members=N, service/NAME or kv KEY")
+		return nil, fmt.Errorf("missing condition: use leader, members=N, service/NAME or kv KEY")
 	}
 	if len(args) == 1 {
 		args = splitQuotedCondition(args[0])
@@ -52,7 +52,7 @@ func parseCondition(args []string) (condition, error) {
 		return nil, err
 	}
 	if len(args) > maxArgs {
-		return nil, fmt.Errorf("unexpected %q after %s: wait for one condition at a time", args[maxArgs], c)
+		return nil, fmt.Errorf("unexpected %q after %s: specify only one condition", args[maxArgs], c)
 	}
 	return c, nil
 }
@@ -91,7 +91,7 @@ func parseCountConstraint(text, name string) (countConstraint, error) {
 	rest, equal := strings.CutPrefix(rest, "=")
 	n, err := strconv.Atoi(rest)
 	if !ok || !equal || err != nil || n < 0 {
-		return countConstraint{}, fmt.Errorf("%q is invalid: write %s=N or %s>=N, with a number of 0 or more", text, name, name)
+		return countConstraint{}, fmt.Errorf("invalid condition %q: use %s=N or %s>=N, where N is 0 or more", text, name, name)
 	}
 	return countConstraint{n, atLeast}, nil
 }
@@ -149,7 +149,7 @@ type serviceCondition struct {
 
 func parseServiceCondition(name string, rest []string) (condition, error) {
 	if name == "" {
-		return nil, fmt.Errorf("a service's name is missing: write service/NAME")
+		return nil, fmt.Errorf("missing service name: use service/NAME")
 	}
 	s := serviceCondition{name, countConstraint{1, true}}
 	var err error
@@ -202,11 +202,11 @@ type kvCondition struct {
 
 func parseKVCondition(rest []string) (condition, error) {
 	if len(rest) == 0 {
-		return nil, fmt.Errorf("a key is missing: write kv KEY or kv KEY=VALUE")
+		return nil, fmt.Errorf("missing key: use kv KEY or kv KEY=VALUE")
 	}
 	name, value, given := strings.Cut(rest[0], "=")
 	if name = strings.TrimPrefix(name, "/"); name == "" {
-		return nil, fmt.Errorf("%q contains no key: write kv KEY or kv KEY=VALUE", rest[0])
+		return nil, fmt.Errorf("missing key in %q: use kv KEY or kv KEY=VALUE", rest[0])
 	}
 	return kvCondition{name, value, !given}, nil
 }
@@ -228,9 +228,9 @@ func (k kvCondition) queryAndEvaluate(client *api.Client, q *api.QueryOptions) (
 	case k.anyValue:
 		return true, "exists", meta.LastIndex, nil
 	case string(pair.Value) == k.value:
-		return true, "the key has the value", meta.LastIndex, nil
+		return true, "the value matches", meta.LastIndex, nil
 	default:
 		// The value is omitted: it may be a secret, and this text may be logged.
-		return false, fmt.Sprintf("the key has another value, of %d bytes", len(pair.Value)), meta.LastIndex, nil
+		return false, fmt.Sprintf("the key has a different value (%d bytes)", len(pair.Value)), meta.LastIndex, nil
 	}
 }

@@ -53,19 +53,20 @@ func newWaitCommand(f *cli.Factory, pollInterval, retryDelay time.Duration) *cob
 	cmd := &cobra.Command{
 		Use:   "wait [options] CONDITION",
 		Short: "Wait for a leader, members, a healthy service or a key",
-		Long: `Wait until a condition is true, then print it and exit. Conditions:
+		Long: `Wait until a condition is met, then print it and exit. Conditions:
 
   leader                      the cluster has a leader
-  members=N, members>=N       so many members are alive
-  service/NAME [passing>=N]   so many instances, 1 without a number, have only
-                              checks that pass; passing=N is exactly so many
+  members=N, members>=N       exactly N, or at least N, members are alive
+  service/NAME [passing>=N]   at least N instances (default 1) pass all their
+                              checks; use passing=N for exactly N
   kv KEY                      the key exists
-  kv KEY=VALUE                the key has this value; KEY ends at its first "="
-                              and KEY=VALUE alone means the same
+  kv KEY=VALUE                the key has this value (split at the first "=");
+                              you can omit "kv" in this form
 
-Quote conditions with ">", which the shell would interpret. The command keeps waiting
-while the agent cannot be reached or has no leader. Exit codes: 0 the condition is
-true, 15 timeout, 12 the token lacks the permission, 1 the condition is invalid.`,
+Quote conditions that contain ">" so that the shell does not interpret it. The
+command keeps waiting if the agent is unreachable or the cluster has no leader.
+Exit codes: 0 condition met, 15 timeout, 12 permission denied, 1 invalid
+condition.`,
 		Example: `ctl wait leader
 ctl wait -timeout 10m "members>=3"
 ctl wait service/web "passing>=2"
@@ -76,13 +77,13 @@ ctl wait kv config/limit=10 && echo go`,
 				return cli.Usagef(cmd, "%w", err)
 			}
 			if o.timeout < 0 {
-				return cli.Usagef(cmd, "-timeout %v is negative; 0 means no timeout", o.timeout)
+				return cli.Usagef(cmd, "-timeout %v is negative; use 0 for no timeout", o.timeout)
 			}
 			return o.runWait(cmd.Context(), c)
 		},
 		ValidArgsFunction: o.completeCondition,
 	}
-	cmd.Flags().DurationVar(&o.timeout, "timeout", defaultTimeout, "give up after this `TIME`; 0 is never")
+	cmd.Flags().DurationVar(&o.timeout, "timeout", defaultTimeout, "maximum `DURATION` to wait; 0 waits forever")
 	o.out = f.Output(cmd)
 	o.conn = f.ConnectServer(cmd)
 	cli.UseDetailedExitCodes(cmd)
@@ -170,7 +171,7 @@ func (o *waitOptions) waitForCondition(ctx context.Context, agent *api.Client, c
 		}
 	}
 	return "", cli.FailKindf(failure.Timeout,
-		"Condition not true after %v (-timeout): %s. Last state: %s", o.timeout, c, state)
+		"Condition not met after %v (-timeout): %s. Last state: %s", o.timeout, c, state)
 }
 
 // isPermanentError reports whether retrying cannot resolve err.

@@ -86,7 +86,7 @@ func TestWait(t *testing.T) {
 		{
 			name: "exactly so many members", args: "-timeout=100ms members=1", code: 15,
 			responses: []response{{body: `[{"Name":"a","Status":1},{"Name":"b","Status":1}]`}},
-			err:       "Condition not true after 100ms (-timeout): members=1. Last state: 2 alive (a, b)\n",
+			err:       "Condition not met after 100ms (-timeout): members=1. Last state: 2 alive (a, b)\n",
 		},
 		{
 			name: "a service, by its index", args: "service/web passing>=2",
@@ -117,21 +117,21 @@ func TestWait(t *testing.T) {
 		{
 			name: "a key's value", args: "kv a=x=y",
 			responses: []response{{index: 4, body: `[{"Key":"a","Value":"eA=="}]`}, {index: 5, body: `[{"Key":"a","Value":"eD15"}]`}},
-			out:       "kv a=x=y: the key has the value\n",
+			out:       "kv a=x=y: the value matches\n",
 		},
 		{
 			name: "the same without saying that it is a key", args: "a/b=x",
 			responses: []response{{index: 4, body: `[{"Key":"a/b","Value":"eA=="}]`}},
-			out:       "kv a/b=x: the key has the value\n",
+			out:       "kv a/b=x: the value matches\n",
 		},
 		{
 			name: "an empty value", args: "kv a=", responses: []response{{index: 4, body: `[{"Key":"a","Value":null}]`}},
-			out: "kv a=: the key has the value\n",
+			out: "kv a=: the value matches\n",
 		},
 		{
 			name: "time runs out while it blocks", args: "-timeout=100ms kv a=y", code: 15,
 			responses: []response{{index: 4, body: `[{"Key":"a","Value":"eA=="}]`}},
-			err:       "Condition not true after 100ms (-timeout): kv a=y. Last state: the key has another value, of 1 bytes\n",
+			err:       "Condition not met after 100ms (-timeout): kv a=y. Last state: the key has a different value (1 bytes)\n",
 		},
 		{
 			name: "a refused token ends it at once", args: "kv a", code: 12,
@@ -182,18 +182,18 @@ func TestUnreachableIsWaitedFor(t *testing.T) {
 
 func TestInvalidConditions(t *testing.T) {
 	clitest.Check(t, newFastCommand, []clitest.Case{
-		{Name: "none", Args: "wait", Code: 1, Err: "a condition is missing: leader, members=N, service/NAME or kv KEY\n"},
+		{Name: "none", Args: "wait", Code: 1, Err: "missing condition: use leader, members=N, service/NAME or kv KEY\n"},
 		{Name: "unknown", Args: "wait node/n1", Code: 1, Err: `unknown condition "node/n1": use leader,`},
 		{Name: "a misspelt condition is no key", Args: "wait member=3", Code: 1, Err: `unknown condition "member=3": use leader,`},
 		{Name: "a value without a key", Args: "wait =3", Code: 1, Err: `unknown condition "=3": use leader,`},
-		{Name: "no number", Args: "wait members=many", Code: 1, Err: `"members=many" is invalid: write members=N or members>=N`},
+		{Name: "no number", Args: "wait members=many", Code: 1, Err: `invalid condition "members=many": use members=N or members>=N`},
 		{Name: "negative", Args: "wait members=-1", Code: 1, Err: `"members=-1" is invalid`},
 		{Name: "no equal sign", Args: "wait members>3", Code: 1, Err: `"members>3" is invalid`},
-		{Name: "no service", Args: "wait service/", Code: 1, Err: "a service's name is missing: write service/NAME\n"},
-		{Name: "another word behind a service", Args: "wait service/web failing>=1", Code: 1, Err: `"failing>=1" is invalid: write passing=N`},
-		{Name: "no key", Args: "wait kv", Code: 1, Err: "a key is missing"},
-		{Name: "empty key", Args: "wait kv =x", Code: 1, Err: `"=x" contains no key`},
-		{Name: "two", Args: "wait leader kv", Code: 1, Err: `unexpected "kv" after leader: wait for one condition at a time`},
-		{Name: "negative time", Args: "wait -timeout=-1s leader", Code: 1, Err: "-timeout -1s is negative; 0 means no timeout\n"},
+		{Name: "no service", Args: "wait service/", Code: 1, Err: "missing service name: use service/NAME\n"},
+		{Name: "another word behind a service", Args: "wait service/web failing>=1", Code: 1, Err: `invalid condition "failing>=1": use passing=N`},
+		{Name: "no key", Args: "wait kv", Code: 1, Err: "missing key: "},
+		{Name: "empty key", Args: "wait kv =x", Code: 1, Err: `missing key in "=x"`},
+		{Name: "two", Args: "wait leader kv", Code: 1, Err: `unexpected "kv" after leader: specify only one condition`},
+		{Name: "negative time", Args: "wait -timeout=-1s leader", Code: 1, Err: "-timeout -1s is negative; use 0 for no timeout\n"},
 	})
 }

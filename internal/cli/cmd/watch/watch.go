@@ -37,15 +37,17 @@ func NewCommand(f *cli.Factory) *cobra.Command {
 	o := &watchOptions{f: f}
 	cmd := &cobra.Command{
 		Use:   "watch [options] [CHILD...]",
-		Short: "Run a program whenever the result of a query changes",
-		Long: `Print the result of a query, or run a program with it, now and whenever the result
-changes. The program receives the result as JSON on standard input and its index in
-CONSUL_INDEX. The watch continues while the agent cannot be reached or -post fails. It
-ends with exit code 1 when the program fails.
+		Short: "Watch for changes and run a handler",
+		Long: `Run a handler command with the current result of a query, and again whenever the
+result changes. The handler receives the result as JSON on stdin and its index
+in CONSUL_INDEX. Without a handler or -post, print the result once and exit.
+
+The watch keeps running if the agent becomes unreachable or a -post request
+fails. If the handler command fails, the watch exits with code 1.
 
 Types: key, keyprefix, services, nodes, service, checks, connect_roots,
 connect_leaf, agent_service, event.`,
-		Example: `ctl watch -type=key -key=app/colour cat
+		Example: `ctl watch -type=key -key=app/color cat
 ctl watch -type=service -service=web -passingonly ./reload.sh
 ctl watch -type=checks -state=critical
 ctl watch -type=nodes -post http://127.0.0.1:9000/nodes`,
@@ -53,18 +55,18 @@ ctl watch -type=nodes -post http://127.0.0.1:9000/nodes`,
 	}
 	argv.StopFlagsAtFirstArg(cmd)
 	flags := cmd.Flags()
-	flags.StringVar(&o.plan.Type, "type", "", "what to watch: a `TYPE` of the list above")
-	flags.StringVar(&o.plan.Key, "key", "", "`KEY` to watch, of type key")
-	flags.StringVar(&o.plan.Prefix, "prefix", "", "`PREFIX` of the keys to watch, of type keyprefix")
-	flags.StringVar(&o.plan.Service, "service", "", "`NAME` of the service, of types service and checks")
-	flags.StringArrayVar(&o.plan.Tags, "tag", nil, "`TAG` that instances must have; may be repeated")
-	flags.BoolVar(&o.plan.PassingOnly, "passingonly", false, "only instances whose checks all pass")
-	flags.StringVar(&o.plan.State, "state", "", "`STATE` of the checks: any, passing, warning, critical")
-	flags.StringVar(&o.plan.ServiceID, "service-id", "", "`ID` of a service of the agent, of type agent_service")
-	flags.StringVar(&o.plan.Name, "name", "", "`NAME` of the event, of type event")
-	flags.StringVar(&o.plan.Filter, "filter", "", "only results that match this filter `EXPRESSION`")
-	flags.BoolVar(&o.shell, "shell", true, "run CHILD with a shell, as one command line")
-	flags.StringVar(&o.postURL, "post", "", "send every result to a `URL` instead of running a program")
+	flags.StringVar(&o.plan.Type, "type", "", "watch `TYPE`, from the list above")
+	flags.StringVar(&o.plan.Key, "key", "", "`KEY` to watch (for -type=key)")
+	flags.StringVar(&o.plan.Prefix, "prefix", "", "key `PREFIX` to watch (for -type=keyprefix)")
+	flags.StringVar(&o.plan.Service, "service", "", "service `NAME` to watch (for -type=service or -type=checks)")
+	flags.StringArrayVar(&o.plan.Tags, "tag", nil, "only include instances with this `TAG`; can be repeated")
+	flags.BoolVar(&o.plan.PassingOnly, "passingonly", false, "only include instances that pass all their checks")
+	flags.StringVar(&o.plan.State, "state", "", "check `STATE` to watch: any, passing, warning or critical")
+	flags.StringVar(&o.plan.ServiceID, "service-id", "", "`ID` of the local service to watch (for -type=agent_service)")
+	flags.StringVar(&o.plan.Name, "name", "", "event `NAME` to watch (for -type=event)")
+	flags.StringVar(&o.plan.Filter, "filter", "", "filter the results with this `EXPRESSION`")
+	flags.BoolVar(&o.shell, "shell", true, "run CHILD as a single command line in a shell")
+	flags.StringVar(&o.postURL, "post", "", "POST each result to this `URL` instead of running a command")
 	o.conn = f.ConnectServer(cmd)
 	return cmd
 }
@@ -83,10 +85,10 @@ func (o *watchOptions) runWatch(cmd *cobra.Command, args []string) error {
 		return cli.Usagef(cmd, "%w", err)
 	}
 	if o.postURL != "" && len(args) > 0 {
-		return cli.Usagef(cmd, "Only one of -post and a program may be given")
+		return cli.Usagef(cmd, "-post and a handler command are mutually exclusive")
 	}
 	if u, err := url.Parse(o.postURL); o.postURL != "" && (err != nil || u.Host == "") {
-		return cli.Usagef(cmd, "-post %q is not a URL such as http://127.0.0.1:9000/path", o.postURL)
+		return cli.Usagef(cmd, "invalid -post %q: expected a URL such as http://127.0.0.1:9000/path", o.postURL)
 	}
 	if _, err := o.conn.Client(); err != nil {
 		return err
@@ -114,7 +116,7 @@ func (o *watchOptions) runWatch(cmd *cobra.Command, args []string) error {
 		fmt.Fprintf(o.f.Streams.Err, "Error executing handler: %v\n", err)
 		return nil
 	}, func(err error, delay time.Duration) error {
-		fmt.Fprintf(o.f.Streams.Err, "Watch failed: %v; tried again in %s\n", err, delay)
+		fmt.Fprintf(o.f.Streams.Err, "Watch failed: %v; retrying in %s\n", err, delay)
 		return nil
 	})
 	if errors.Is(err, context.Canceled) {

@@ -30,8 +30,8 @@ func TestWatchWithoutAHandler(t *testing.T) {
 		},
 		{Name: "no type", Args: "watch", Code: 1, Err: "Watch type must be specified\n"},
 		{Name: "unknown type", Args: "watch -type=nods", Code: 1, Err: "Unsupported watch type: nods\n"},
-		{Name: "a program and an address", Args: "watch -type=nodes -post=http://a/b cat", Code: 1, Err: "Only one of -post and a program may be given\n"},
-		{Name: "an invalid address", Args: "watch -type=nodes -post=here", Code: 1, Err: "-post \"here\" is not a URL"},
+		{Name: "a program and an address", Args: "watch -type=nodes -post=http://a/b cat", Code: 1, Err: "-post and a handler command are mutually exclusive\n"},
+		{Name: "an invalid address", Args: "watch -type=nodes -post=here", Code: 1, Err: "invalid -post \"here\": expected a URL"},
 		{
 			Name: "a program that fails ends the watch", Args: "watch -type=nodes -shell=false false", Code: 1,
 			Responses: map[string]clitest.Response{"GET /v1/catalog/nodes": {Body: "[]", Header: http.Header{"X-Consul-Index": {"3"}}}},

@@ -23,7 +23,7 @@ func (o *whyOptions) markHiddenFromDNSToken(ctx context.Context, service string,
 		hidden, err := o.conn.API().NodesHiddenFromDNS(ctx, service, nodes)
 		if err != nil {
 			if !agentconn.IsNotFound(err) {
-				gaps.Error = cmp.Or(gaps.Error, "read the permissions of the agent's DNS token: "+err.Error())
+				gaps.Error = cmp.Or(gaps.Error, "read DNS token permissions: "+err.Error())
 			}
 			return
 		}

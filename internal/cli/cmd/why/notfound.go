@@ -30,14 +30,15 @@ func (o *whyOptions) serviceNotFoundError(ctx context.Context, client *api.Clien
 		where = "datacenter " + dc
 	}
 	var text strings.Builder
-	fmt.Fprintf(&text, "Service %q has no instance in %s, so it is not found.", name, where)
+	fmt.Fprintf(&text, "Service %q has no instances in %s.", name, where)
 	for _, other := range others {
 		if other == dc {
 			continue
 		}
 		instances, _, err := client.Health().Service(name, "", false, o.conn.WithDatacenter(other).QueryOptions(ctx))
 		if err == nil && len(instances) > 0 {
-			fmt.Fprintf(&text, " Datacenter %s has %d: look up %s.service.%s.%s, or run `ctl why -datacenter=%s %s`.", other, len(instances), name, other, agent.domain, other, name)
+			fmt.Fprintf(&text, " It is registered in datacenter %s (instances: %d). Look up %s.service.%s.%s, or run `ctl why "+
+				"-datacenter=%s %s`.", other, len(instances), name, other, agent.domain, other, name)
 		}
 	}
 	peers, _, _ := client.Peerings().List(ctx, q)
@@ -45,13 +46,13 @@ func (o *whyOptions) serviceNotFoundError(ctx context.Context, client *api.Clien
 		from := *q
 		from.Peer = peer.Name
 		if instances, _, err := client.Health().Service(name, "", false, &from); err == nil && len(instances) > 0 {
-			fmt.Fprintf(&text, " The cluster %s exports it (%d): look up %s.service.%s.peer.%s.", peer.Name, len(instances), name, peer.Name, agent.domain)
+			fmt.Fprintf(&text, " It is exported by peer %s (instances: %d). Look up %s.service.%s.peer.%s.", peer.Name, len(instances), name, peer.Name, agent.domain)
 		}
 	}
 	if agentServices, err := client.Agent().Services(); err == nil && dc == agent.datacenter {
 		for _, id := range slices.Sorted(maps.Keys(agentServices)) {
 			if strings.EqualFold(agentServices[id].Service, name) {
-				fmt.Fprintf(&text, " Agent %s has the instance %q, but the catalog does not: the agent has not synchronised it; see `ctl doctor` and the agent's log.", agent.node, id)
+				fmt.Fprintf(&text, " Agent %s has instance %q but has not synced it to the catalog. Run `ctl doctor` and check the agent log.", agent.node, id)
 			}
 		}
 	}

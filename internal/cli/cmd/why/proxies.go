@@ -19,7 +19,7 @@ type failingProxy struct {
 }
 
 func (p *failingProxy) String() string {
-	text := fmt.Sprintf("its sidecar proxy %s fails, so the mesh cannot reach it: check %s is critical", p.ServiceID, p.Check)
+	text := fmt.Sprintf("unreachable through the mesh because sidecar proxy %s is failing: check %s is critical", p.ServiceID, p.Check)
 	if p.Reason != "" {
 		text += ": " + p.Reason
 	}

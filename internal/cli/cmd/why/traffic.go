@@ -64,10 +64,10 @@ func (c trafficPath) formatVerdict() string {
 func (c *trafficPath) displayName() string {
 	text := c.From + " => " + c.To
 	if c.Peer != "" {
-		text += " in the cluster " + c.Peer
+		text += " in peer cluster " + c.Peer
 	}
 	if c.Upstream != "" && !strings.EqualFold(c.Upstream, c.To) {
-		text += ", called as " + c.Upstream
+		text += ", via upstream " + c.Upstream
 	}
 	return text
 }
@@ -120,10 +120,11 @@ func (o *whyOptions) fetchTrafficPaths(q *api.QueryOptions, from, to string) ([]
 	var result struct{ Calls []trafficPath }
 	_, err := o.conn.API().Get(q.Context(), "/v1/ctl/topology", agentconn.ReadOptions(q, query), &result)
 	if agentconn.IsNotFound(err) {
-		return nil, cli.Failf("This agent cannot explain calls between services. Use `ctl intention check %s %s`, `ctl config chain %s` and `ctl why %s`", from, to, to, to)
+		return nil, cli.Failf("This agent cannot explain mesh connections. Run `ctl intention check %s %s`, `ctl config chain "+
+			"%s` and `ctl why %s` instead", from, to, to, to)
 	}
 	if err != nil {
-		return nil, cli.Failf("Error reading the calls of service %q: %w", from, err)
+		return nil, cli.Failf("Error reading the mesh topology for service %q: %w", from, err)
 	}
 	list := slices.DeleteFunc(result.Calls, func(c trafficPath) bool {
 		return !strings.EqualFold(c.From, from) || !strings.EqualFold(c.To, to) && !strings.EqualFold(c.Upstream, to)
@@ -147,13 +148,13 @@ func writeTrafficPaths(w io.Writer, from, to string, list []trafficPath) error {
 	}
 	switch {
 	case working > 0 && len(list[0].Unknown) > 0:
-		fmt.Fprintf(w, "Whether %s can call %s is unknown. The last known state follows.\n", from, to)
+		fmt.Fprintf(w, "Cannot determine whether %s can connect to %s. Showing the last known state.\n", from, to)
 	case failed == nil:
-		fmt.Fprintf(w, "%s can call %s.\n", from, to)
+		fmt.Fprintf(w, "%s can connect to %s.\n", from, to)
 	case working == 0:
-		fmt.Fprintf(w, "%s cannot call %s: %s.\n", from, to, failed.Text)
+		fmt.Fprintf(w, "%s cannot connect to %s: %s.\n", from, to, failed.Text)
 	default:
-		fmt.Fprintf(w, "%s can call %s, but not every instance that may be selected: %s.\n", from, to, failed.Text)
+		fmt.Fprintf(w, "%s can connect to %s, but not to every instance that traffic may be routed to: %s.\n", from, to, failed.Text)
 	}
 	for _, c := range list {
 		fmt.Fprintf(w, "\n%s\n", c.displayName())

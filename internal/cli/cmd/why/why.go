@@ -39,27 +39,34 @@ func NewCommand(f *cli.Factory) *cobra.Command {
 	o := &whyOptions{}
 	cmd := &cobra.Command{
 		Use:   "why [options] SERVICE [DESTINATION]",
-		Short: "Explain why a service is not found, or cannot call another",
-		Long: `Explain for each instance of a service whether DNS and health/service?passing
-return it and, if not, why: a failing check with its output, maintenance mode of the
-service or the node, a failed node, a missing tag, or a DNS token of the agent that cannot
-read it. Also name each sidecar proxy that fails. If the service is not in the datacenter,
-show where it is.
+		Short: "Explain a failed service lookup or mesh connection",
+		Long: `Explain why a service lookup or a service mesh connection fails.
 
-DNS omits instances with a critical check and, where the agent is configured with
-dns_config.only_passing, also those with a warning. ?passing always omits both. The
-time of each change is known for the hours that the servers' history covers; agents of
-Consul have no history.
+With one service, show whether each instance is returned by DNS and by the
+health API with ?passing. For each excluded instance, show the reason: a failing
+check and its output, service or node maintenance, a failed node, a missing tag,
+or a DNS token that is not allowed to read the instance. Failing sidecar proxies
+are also listed. If the service is not in this datacenter, show where it is.
 
-With two services, explain whether the first can call the second through the mesh: its
-proxy, its upstream, the intention that decides, the gateways in between, and the instances
-that the call reaches. The first one may also be an ingress or API gateway.
-For each condition that is not met, show the command that changes it or shows more.
+DNS excludes instances with a critical check. If dns_config.only_passing is set
+on the agent, it also excludes instances with a warning. ?passing always
+excludes both. The time of a change is shown if it falls within the servers'
+history, which Consul agents do not keep.
 
-Exit codes: 0 DNS returns at least one instance, or the calls work; 16 it returns none, all
-sidecar proxies of the service fail, or the calls do not work; 13 the service is not in the
-datacenter; 3 unknown: the data is filtered by ACLs, stale or out of sync. The permissions of
-the DNS token do not affect the exit code.`,
+With two services, show whether the first can connect to the second through the
+service mesh. This covers the source proxy, its upstream, the matching
+intention, any gateways on the path, and the destination instances. The source
+can also be an ingress or API gateway. Each failed step includes a command to
+fix or investigate it.
+
+Exit codes:
+   0  DNS returns at least one instance, or the connection works
+   3  unknown: the data is filtered by ACLs, stale or out of sync
+  13  the service is not in this datacenter
+  16  DNS returns no instances, all of the service's sidecar proxies are
+      failing, or the connection does not work
+
+The DNS token's permissions do not affect the exit code.`,
 		Example: `ctl why web
 ctl why web db
 ctl why -tag v2 web
@@ -68,16 +75,16 @@ ctl why --watch web`,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			switch {
 			case len(args) == 0 || len(args) > 2 || slices.Contains(args, ""):
-				return cli.Usagef(cmd, "one or two service names are required, %d were given", len(args))
+				return cli.Usagef(cmd, "expected one or two service names, got %d", len(args))
 			case len(args) == 2 && o.tag != "":
-				return cli.Usagef(cmd, "-tag is for lookups of one service")
+				return cli.Usagef(cmd, "-tag can be used only with a single service")
 			case len(args) == 2:
 				return o.runWhyTraffic(cmd.Context(), args[0], args[1])
 			}
 			return o.runWhyService(cmd.Context(), args[0])
 		},
 	}
-	cmd.Flags().StringVar(&o.tag, "tag", "", "explain a lookup with this `TAG`, such as v2.web.service.consul")
+	cmd.Flags().StringVar(&o.tag, "tag", "", "explain a lookup by `TAG`, such as v2 in v2.web.service.consul")
 	o.out = f.Output(cmd)
 	o.conn = f.ConnectServer(cmd)
 	o.watch = f.Watch(cmd, o.out, o.conn)
@@ -322,20 +329,20 @@ func writeServiceReport(w io.Writer, name string, s agentInfo, list []instanceRe
 		}
 	}
 	if strings.Contains(name, ".") {
-		fmt.Fprintln(w, "The name contains a dot, so DNS cannot look it up: only the HTTP API finds this service.")
+		fmt.Fprintln(w, "The service name contains a dot, so it cannot be resolved through DNS. Use the HTTP API instead.")
 	}
 	if s.onlyPassing {
-		fmt.Fprintf(w, "Agent %s omits instances with warnings from DNS, too (dns_config.only_passing).\n", s.node)
+		fmt.Fprintf(w, "Agent %s also excludes instances with warnings from DNS (dns_config.only_passing).\n", s.node)
 	}
 	for _, i := range list {
-		state := "not found"
+		state := "excluded"
 		switch {
 		case i.DNS && i.Passing:
-			state = "found"
+			state = "discoverable"
 		case i.DNS:
-			state = "found by DNS, not by ?passing"
+			state = "returned by DNS, excluded by ?passing"
 		case i.Passing:
-			state = "found by ?passing, not by DNS"
+			state = "returned by ?passing, excluded from DNS"
 		}
 		fmt.Fprintf(w, "\n%s on %s (%s): %s\n", i.ServiceID, i.Node, i.Address, state)
 		for _, r := range i.Reasons {
@@ -357,25 +364,25 @@ func (r *exclusion) formatReason(i *instanceReport, now time.Time) string {
 	switch r.Kind {
 	case kindTag:
 		if len(i.Tags) == 0 {
-			return "it has no tags"
+			return "the instance has no tags"
 		}
-		return "it lacks the tag; it has " + strings.Join(i.Tags, ", ")
+		return "the instance does not have the tag; its tags are " + strings.Join(i.Tags, ", ")
 	case kindDNSToken:
-		return "the agent's DNS token " + r.Output + ": set another one with `ctl acl set-agent-token dns`"
+		return "the agent's DNS token " + r.Output + "; set a different token with `ctl acl set-agent-token dns`"
 	case kindNodeFailed:
 		b.WriteString("node " + i.Node + " has failed")
 	case kindNodeMaint:
-		b.WriteString("node " + i.Node + " is in maintenance")
+		b.WriteString("node " + i.Node + " is in maintenance mode")
 	case kindServiceMaint:
-		b.WriteString("the instance is in maintenance")
+		b.WriteString("the instance is in maintenance mode")
 	default:
 		fmt.Fprintf(&b, "check %s is %s", r.Check, r.State)
 	}
 	switch {
 	case r.Since != nil:
-		fmt.Fprintf(&b, " since %s (%s)", r.Since.Local().Format(time.DateTime), now.Sub(*r.Since).Round(time.Second))
+		fmt.Fprintf(&b, " (since %s, %s ago)", r.Since.Local().Format(time.DateTime), now.Sub(*r.Since).Round(time.Second))
 	case r.Before != nil:
-		fmt.Fprintf(&b, " since before %s", r.Before.Local().Format(time.DateTime))
+		fmt.Fprintf(&b, " (since before %s)", r.Before.Local().Format(time.DateTime))
 	}
 	if short := r.summarizeOutput(); short != "" {
 		b.WriteString(": " + short)

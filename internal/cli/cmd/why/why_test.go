@@ -45,14 +45,14 @@ func TestWhy(t *testing.T) {
 			Name: "the only sidecar proxy fails", Args: "why web", Code: 16,
 			Responses: responses{healthURL: healthResponse(instanceJSON("c1", "web1", "", alive)), "GET /v1/health/connect/web": {Body: `[{"Node":{"Node":"c1"},` +
 				`"Service":{"ID":"p1","Kind":"connect-proxy","Proxy":{"DestinationServiceID":"web1"}},"Checks":[` + critical + `]}]`}},
-			Out: "web: DNS returns 1 of 1 instances, ?passing returns 1.\n\nweb1 on c1 (10.0.0.1:80): found\n" +
-				"  its sidecar proxy p1 fails, so the mesh cannot reach it: check http is critical: 500 pool exhausted\n",
+			Out: "web: DNS returns 1 of 1 instances, ?passing returns 1.\n\nweb1 on c1 (10.0.0.1:80): discoverable\n" +
+				"  unreachable through the mesh because sidecar proxy p1 is failing: check http is critical: 500 pool exhausted\n",
 		},
 		{
 			Name: "the DNS token may not read the service", Args: "why web",
 			Responses: responses{healthURL: healthResponse(instanceJSON("c1", "web1", "", alive)), dnsURL: {Body: `{"c1":"lacks service:read"}`}},
-			Out: "web: DNS returns 0 of 1 instances, ?passing returns 1.\n\nweb1 on c1 (10.0.0.1:80): found by ?passing, not by DNS\n" +
-				"  the agent's DNS token lacks service:read: set another one with `ctl acl set-agent-token dns`\n",
+			Out: "web: DNS returns 0 of 1 instances, ?passing returns 1.\n\nweb1 on c1 (10.0.0.1:80): returned by ?passing, excluded from DNS\n" +
+				"  the agent's DNS token lacks service:read; set a different token with `ctl acl set-agent-token dns`\n",
 		},
 		{
 			Name: "the permissions of the DNS token are unknown", Args: "why -o name web", Code: 3,
@@ -69,19 +69,19 @@ func TestWhy(t *testing.T) {
 				instanceJSON("c1", "web1", "", alive), instanceJSON("c1", "web2", "", webMaintenance, critical, alive), instanceJSON("c2", "web3", "", critical, nodeMaintenance, failed), instanceJSON("c3", "web4", "", warning))},
 			Out: `web: DNS returns 2 of 4 instances, ?passing returns 1.
 
-web2 on c1 (10.0.0.1:80): not found
-  the instance is in maintenance: deploy
+web2 on c1 (10.0.0.1:80): excluded
+  the instance is in maintenance mode: deploy
   check http is critical: 500 pool exhausted
 
-web3 on c2 (10.0.0.1:80): not found
+web3 on c2 (10.0.0.1:80): excluded
   node c2 has failed: Agent not live or unreachable
-  node c2 is in maintenance: new disk
+  node c2 is in maintenance mode: new disk
   check http is critical: 500 pool exhausted
 
-web4 on c3 (10.0.0.1:80): found by DNS, not by ?passing
+web4 on c3 (10.0.0.1:80): returned by DNS, excluded by ?passing
   check http is warning: slow
 
-web1 on c1 (10.0.0.1:80): found
+web1 on c1 (10.0.0.1:80): discoverable
 `,
 		},
 		{
@@ -89,7 +89,7 @@ web1 on c1 (10.0.0.1:80): found
 			Responses: responses{selfURL: {Body: selfResponse}, healthURL: healthResponse(instanceJSON("c1", "web1", "", pool))},
 			Out: `web: DNS returns 0 of 1 instances, ?passing returns 0.
 
-web1 on c1 (10.0.0.1:80): not found
+web1 on c1 (10.0.0.1:80): excluded
   check http is critical: 500 pool exhausted
     HTTP GET http://10.0.0.1/health: 500 Internal Server Error Output: {"error": "pool exhausted", "hint": "enlarge it"}
 `,
@@ -98,9 +98,9 @@ web1 on c1 (10.0.0.1:80): not found
 			Name: "an agent with only_passing", Args: "why web", Code: 16,
 			Responses: responses{selfURL: {Body: selfPassing}, healthURL: healthResponse(instanceJSON("c3", "web4", "", warning))},
 			Out: `web: DNS returns 0 of 1 instances, ?passing returns 0.
-Agent n1 omits instances with warnings from DNS, too (dns_config.only_passing).
+Agent n1 also excludes instances with warnings from DNS (dns_config.only_passing).
 
-web4 on c3 (10.0.0.1:80): not found
+web4 on c3 (10.0.0.1:80): excluded
   check http is warning: slow
 `,
 		},
@@ -109,22 +109,22 @@ web4 on c3 (10.0.0.1:80): not found
 			Responses: responses{selfURL: {Body: selfResponse}, healthURL: healthResponse(instanceJSON("c1", "a", `"V2"`, alive), instanceJSON("c1", "b", `"v1","x"`, alive), instanceJSON("c1", "c", "", alive))},
 			Out: `web: DNS returns 1 of 3 instances, ?passing returns 1.
 
-b on c1 (10.0.0.1:80): not found
-  it lacks the tag; it has v1, x
+b on c1 (10.0.0.1:80): excluded
+  the instance does not have the tag; its tags are v1, x
 
-c on c1 (10.0.0.1:80): not found
-  it has no tags
+c on c1 (10.0.0.1:80): excluded
+  the instance has no tags
 
-a on c1 (10.0.0.1:80): found
+a on c1 (10.0.0.1:80): discoverable
 `,
 		},
 		{
 			Name: "a name that DNS cannot look up", Args: "why a.b", Code: 16,
 			Responses: responses{selfURL: {Body: selfResponse}, "GET /v1/health/service/a.b": healthResponse(instanceJSON("c1", "a", "", alive))},
 			Out: `a.b: DNS returns 0 of 1 instances, ?passing returns 1.
-The name contains a dot, so DNS cannot look it up: only the HTTP API finds this service.
+The service name contains a dot, so it cannot be resolved through DNS. Use the HTTP API instead.
 
-a on c1 (10.0.0.1:80): found by ?passing, not by DNS
+a on c1 (10.0.0.1:80): returned by ?passing, excluded from DNS
 `,
 		},
 		{
@@ -133,7 +133,7 @@ a on c1 (10.0.0.1:80): found by ?passing, not by DNS
 				selfURL: {Body: selfResponse}, healthURL: healthResponse(), "GET /v1/catalog/datacenters": {Body: `["dc1","dc2","dc3"]`},
 				healthURL + "?dc=dc2": healthResponse(instanceJSON("c1", "a", "")), healthURL + "?dc=dc3": healthResponse(),
 			},
-			Err: "Service \"web\" has no instance in datacenter dc1, so it is not found. Datacenter dc2 has 1: look up web.service.dc2.corp, or run `ctl why -datacenter=dc2 web`.\n",
+			Err: "Service \"web\" has no instances in datacenter dc1. It is registered in datacenter dc2 (instances: 1). Look up web.service.dc2.corp, or run `ctl why -datacenter=dc2 web`.\n",
 		},
 		{
 			Name: "another cluster", Args: "why web", Code: 13,
@@ -141,7 +141,7 @@ a on c1 (10.0.0.1:80): found by ?passing, not by DNS
 				selfURL: {Body: selfResponse}, healthURL: healthResponse(), "GET /v1/peerings": {Body: `[{"Name":"east"},{"Name":"west"}]`},
 				healthURL + "?peer=east": healthResponse(), healthURL + "?peer=west": healthResponse(instanceJSON("c1", "a", ""), instanceJSON("c2", "a", "")),
 			},
-			Err: "Service \"web\" has no instance in datacenter dc1, so it is not found. The cluster west exports it (2): look up web.service.west.peer.corp.\n",
+			Err: "Service \"web\" has no instances in datacenter dc1. It is exported by peer west (instances: 2). Look up web.service.west.peer.corp.\n",
 		},
 		{
 			Name: "an agent that has not registered its service; a similar name", Args: "why web", Code: 13,
@@ -149,10 +149,10 @@ a on c1 (10.0.0.1:80): found by ?passing, not by DNS
 				selfURL: {Body: selfResponse}, healthURL: healthResponse(), "GET /v1/agent/services": {Body: `{"w1":{"ID":"w1","Service":"web"}}`},
 				"GET /v1/catalog/services": {Body: `{"weba":[]}`},
 			},
-			Err: "Service \"web\" has no instance in datacenter dc1, so it is not found. Agent n1 has the instance \"w1\", but the catalog does not: " +
-				"the agent has not synchronised it; see `ctl doctor` and the agent's log. Did you mean weba?\n",
+			Err: "Service \"web\" has no instances in datacenter dc1. Agent n1 has instance \"w1\" but has not synced it to the catalog. " +
+				"Run `ctl doctor` and check the agent log. Did you mean weba?\n",
 		},
-		{Name: "no name", Args: "why", Code: 1, Err: "one or two service names are required, 0 were given\n"},
+		{Name: "no name", Args: "why", Code: 1, Err: "expected one or two service names, got 0\n"},
 	}))
 }
 
@@ -165,8 +165,8 @@ func TestTimesComeFromTheHistory(t *testing.T) {
 	agent := clitest.NewAgent(t, responses{selfURL: {Body: selfResponse}, historyURL: {Body: history}, healthURL: healthResponse(instanceJSON("c1", "web1", "", critical, nodeMaintenance))})
 	r := clitest.Do(t, why.NewCommand, clitest.Run{Args: []string{"why", "web"}, Agent: agent})
 	for _, want := range []string{
-		"  check http is critical since " + since.Local().Format(time.DateTime) + " (4m",
-		"  node c1 is in maintenance since before " + begin.Local().Format(time.DateTime) + ": new disk\n",
+		"  check http is critical (since " + since.Local().Format(time.DateTime) + ", 4m",
+		"  node c1 is in maintenance mode (since before " + begin.Local().Format(time.DateTime) + "): new disk\n",
 	} {
 		if !strings.Contains(r.Out, want) {
 			t.Errorf("output\n%s, want it to contain %q", r.Out, want)
@@ -193,7 +193,7 @@ func TestTrafficPaths(t *testing.T) {
 	clitest.Check(t, why.NewCommand, withLeader([]clitest.Case{
 		{
 			Name: "denied", Args: "why web db", Code: 16, Responses: respondWith(trafficPathJSON("db", "db", 1, healthy, denied)),
-			Out: `web cannot call db: the intention * => db denies the calls.
+			Out: `web cannot connect to db: the intention * => db denies the calls.
 
 web => db
   yes  the proxy of web is healthy
@@ -203,17 +203,17 @@ web => db
 		},
 		{
 			Name: "upstreams replace what could be called", Args: "why web db", Responses: respondWith(trafficPathJSON("db", "db", 0, denied), trafficPathJSON("spare", "db", 1, healthy)),
-			Out: "web can call db.\n\nweb => spare, called as db\n  yes  the proxy of web is healthy\n",
+			Out: "web can connect to db.\n\nweb => spare, via upstream db\n  yes  the proxy of web is healthy\n",
 		},
 		{
 			Name: "a part of the calls", Args: "why -o name web db", Responses: respondWith(trafficPathJSON("db", "db", 1, healthy), trafficPathJSON("spare", "db", 1, denied)),
-			Out: "web => db\nweb => spare, called as db\n",
+			Out: "web => db\nweb => spare, via upstream db\n",
 		},
 		{
 			Name: "an agent of Consul", Args: "why web db", Code: 1,
-			Err: "This agent cannot explain calls between services. Use `ctl intention check web db`, `ctl config chain db` and `ctl why db`\n",
+			Err: "This agent cannot explain mesh connections. Run `ctl intention check web db`, `ctl config chain db` and `ctl why db` instead\n",
 		},
-		{Name: "a tag for two services", Args: "why -tag v2 web db", Code: 1, Err: "-tag is for lookups of one service\n"},
+		{Name: "a tag for two services", Args: "why -tag v2 web db", Code: 1, Err: "-tag can be used only with a single service\n"},
 	}))
 }
 

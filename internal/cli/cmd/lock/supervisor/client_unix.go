@@ -126,7 +126,7 @@ func (s *Supervisor) waitForResult(cmd *exec.Cmd, orphans *osProcessTree) Result
 			if err == nil {
 				err = errors.New(state.String())
 			}
-			return Result{Err: fmt.Errorf("the program was killed because its supervisor has ended: %w", err), Expired: expired}
+			return Result{Err: fmt.Errorf("the child process was killed because its supervisor exited: %w", err), Expired: expired}
 		}
 	}
 	_ = cmd.Wait() // the report has the result

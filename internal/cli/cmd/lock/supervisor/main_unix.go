@@ -75,7 +75,7 @@ func superviseChild(args []string, terminal bool, instructions <-chan instructio
 	runtime.LockOSThread() // the parent-death signal is sent when the thread exits
 	first := <-instructions
 	if !time.Now().Before(first.deadline.Term) {
-		return Result{Err: errors.New("the program was not started"), Expired: true}
+		return Result{Err: errors.New("the child process was not started"), Expired: true}
 	}
 	if err := cmd.Start(); err != nil {
 		return Result{Err: err}

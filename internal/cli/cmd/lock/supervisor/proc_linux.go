@@ -17,7 +17,7 @@ import (
 func selfExecutablePath() (string, error) {
 	const path = "/proc/self/exe"
 	if _, err := os.Stat(path); err != nil {
-		return "", fmt.Errorf("mount /proc, which is needed to track the program's descendants: %w", err)
+		return "", fmt.Errorf("/proc must be mounted to track descendants of the child process: %w", err)
 	}
 	return path, nil
 }

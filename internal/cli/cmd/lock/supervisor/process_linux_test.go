@@ -81,7 +81,7 @@ func TestDescendantsAreTerminated(t *testing.T) {
 		},
 		{
 			"the supervisor is killed", daemon, func(_ *Supervisor, pid int) { _ = syscall.Kill(pid, syscall.SIGKILL) },
-			"", "the program was killed because its supervisor has ended: signal: killed",
+			"", "the child process was killed because its supervisor exited: signal: killed",
 		},
 	} {
 		for _, terminal := range []bool{false, true} {
@@ -102,7 +102,7 @@ func TestDescendantsAreTerminated(t *testing.T) {
 func TestChildDoesNotStartAfterDeadline(t *testing.T) {
 	s, out := startShell(t, "trap '' TERM; echo started", false, deadlineIn(0, time.Hour))
 	text, err := io.ReadAll(out)
-	if result := <-s.Done; err != nil || len(text) > 0 || !result.Expired || fmt.Sprint(result.Err) != "the program was not started" {
+	if result := <-s.Done; err != nil || len(text) > 0 || !result.Expired || fmt.Sprint(result.Err) != "the child process was not started" {
 		t.Errorf("output %q, %v, result %+v; want no start", text, err, result)
 	}
 }
