@@ -84,7 +84,7 @@ func executeActionsCmd(feed source.Feed, e page.Effect, draftFile string) tea.Cm
 func (msg *actionsDoneMsg) failureMessage() string {
 	text := "Could not " + msg.actions[0].Describe() + ": " + msg.err.Error()
 	if n := len(msg.actions) - 1; n > 0 {
-		text += "; not tried: " + msg.actions[1].Describe()
+		text += "; skipped: " + msg.actions[1].Describe()
 		if n > 1 {
 			text += " and more"
 		}
@@ -109,7 +109,7 @@ func (c *Config) keyReader() func(context.Context, source.KeyRange) ([]source.Ke
 		case r.Context == "":
 			return feed.ReadKeys(ctx, r)
 		case others == nil:
-			return nil, errors.New("other contexts cannot be read here")
+			return nil, errors.New("reading from other contexts is not supported here")
 		}
 		return others(ctx, r)
 	}

@@ -26,14 +26,14 @@ type clipboard []string
 func (c clipboard) copyText(label, text, preview string) (notice noticeMsg, cmd tea.Cmd) {
 	copyViaTerminal := func() tea.Msg { return copyMsg(text) }
 	if len(c) == 0 {
-		return noticeMsg{"Copied the " + label + " to the terminal's clipboard (OSC 52): " + preview, ui.Passing}, copyViaTerminal
+		return noticeMsg{"Copied " + label + " to the terminal clipboard (OSC 52): " + preview, ui.Passing}, copyViaTerminal
 	}
 	name := filepath.Base(c[0])
-	return noticeMsg{"Copying the " + label + " by " + name + " and OSC 52…", ui.Info}, tea.Batch(copyViaTerminal, func() tea.Msg {
+	return noticeMsg{"Copying " + label + " via " + name + " and OSC 52…", ui.Info}, tea.Batch(copyViaTerminal, func() tea.Msg {
 		if err := runWithStdin(c, text); err != nil {
-			return noticeMsg{"Copied the " + label + " to the terminal's clipboard only (OSC 52): " + name + ": " + err.Error(), ui.Warning}
+			return noticeMsg{"Copied " + label + " to the terminal clipboard only (OSC 52): " + name + ": " + err.Error(), ui.Warning}
 		}
-		return noticeMsg{"Copied the " + label + " by " + name + " and OSC 52: " + preview, ui.Passing}
+		return noticeMsg{"Copied " + label + " via " + name + " and OSC 52: " + preview, ui.Passing}
 	})
 }
 
@@ -48,7 +48,7 @@ func runWithStdin(command []string, text string) error {
 	cmd.WaitDelay = clipboardTimeout
 	err := cmd.Run()
 	if errors.Is(ctx.Err(), context.DeadlineExceeded) {
-		return fmt.Errorf("still running after %s", clipboardTimeout)
+		return fmt.Errorf("timed out after %s", clipboardTimeout)
 	}
 	return err
 }

@@ -16,10 +16,10 @@ func TestCopyNamesClipboard(t *testing.T) {
 		shows   string
 		want    string // content of the desktop clipboard
 	}{
-		{"the terminal alone", nil, "Copied the value of greeting to the terminal's clipboard (OSC 52): hello", ""},
-		{"a program as well", []string{"/bin/sh", "-c", `cat >"$0"`, file}, "Copied the value of greeting by sh and OSC 52: hello", "hello\nworld"},
-		{"a program that fails", []string{"/bin/sh", "-c", "exit 3"}, "to the terminal's clipboard only (OSC 52): sh: exit status 3", ""},
-		{"a program that is gone", []string{"/nowhere/xclip"}, "to the terminal's clipboard only (OSC 52): xclip: ", ""},
+		{"the terminal alone", nil, "Copied value of greeting to the terminal clipboard (OSC 52): hello", ""},
+		{"a program as well", []string{"/bin/sh", "-c", `cat >"$0"`, file}, "Copied value of greeting via sh and OSC 52: hello", "hello\nworld"},
+		{"a program that fails", []string{"/bin/sh", "-c", "exit 3"}, "to the terminal clipboard only (OSC 52): sh: exit status 3", ""},
+		{"a program that is gone", []string{"/nowhere/xclip"}, "to the terminal clipboard only (OSC 52): xclip: ", ""},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			d := newDriver(t, tuitest.LiveState(), "kv/greeting")

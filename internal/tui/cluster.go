@@ -59,13 +59,13 @@ func (c *clusterView) readOnlyReason() string {
 		}
 		return conn.ReadOnlyReason
 	case c.historical != nil:
-		return "the screen shows the state of " + c.historical.AsOf.Format("15:04:05") + "; " + c.Keys.Key(ui.Present) + " returns to now"
+		return "you are viewing history at " + c.historical.AsOf.Format("15:04:05") + "; press " + c.Keys.Key(ui.Present) + " to go live"
 	case !c.pausedAt.IsZero():
-		return "updates are paused, so the screen may be outdated"
+		return "updates are paused, so the data may be stale"
 	case conn.Link == source.Lost:
-		return "the agent cannot be reached"
+		return "the agent is unreachable"
 	case c.state.IsLeaderless():
-		return "there is no leader to accept writes"
+		return "the cluster has no leader"
 	}
 	return ""
 }

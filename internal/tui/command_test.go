@@ -72,13 +72,13 @@ func TestCommands(t *testing.T) {
 		}, []string{"X"}, []string{"look failed", "no-such-program-anywhere", "not found"}, nil},
 		{"timeout", tuitest.LiveState, "nodes", func(t *testing.T) []command.Command {
 			return []command.Command{newTestCommand(t, command.Command{Name: "look", Timeout: 30 * time.Millisecond}, "sh", "-c", "echo begun; sleep 100")}
-		}, []string{"X"}, []string{"it was stopped after 30ms"}, nil},
+		}, []string{"X"}, []string{"timed out after 30ms"}, nil},
 		{"command on the key that supports the object", tuitest.LiveState, "services", func(t *testing.T) []command.Command {
 			return []command.Command{newTestCommand(t, command.Command{Name: "a", Kinds: node}, "echo", "of a node"), newTestCommand(t, command.Command{Name: "b", Kinds: []string{"service"}}, "echo", "of", "{{.Service}}", "{{.Health}}")}
 		}, []string{"X"}, []string{"of web critical"}, nil},
 		{"no command supports the object", tuitest.LiveState, "services", func(t *testing.T) []command.Command {
 			return []command.Command{newTestCommand(t, command.Command{Name: "look", Kinds: []string{"node", "key"}}, "echo")}
-		}, []string{"X"}, []string{"Look is for a node, a key, and a service is selected."}, nil},
+		}, []string{"X"}, []string{"Look requires a selected node or key, but the selection is of kind service."}, nil},
 		{"by name", tuitest.LiveState, "kv/greeting", func(t *testing.T) []command.Command {
 			return []command.Command{newTestCommand(t, command.Command{Name: "look", Kinds: []string{"key"}}, "echo", "key={{.Key}} in {{.Datacenter}}")}
 		}, strings.Split(":|r|u|n| |l|o|o|k|enter", "|"), []string{"key=greeting in dc1"}, nil},
@@ -90,10 +90,10 @@ func TestCommands(t *testing.T) {
 		}, []string{"X", "y"}, []string{"client-2 it is"}, nil},
 		{"answered with no", tuitest.LiveState, "nodes", func(t *testing.T) []command.Command {
 			return []command.Command{newTestCommand(t, command.Command{Name: "look", Kinds: node, Confirm: true}, "echo", "{{.Node}} it is")}
-		}, []string{"X", "esc"}, []string{"Nothing was done."}, []string{"it is"}},
+		}, []string{"X", "esc"}, []string{"Canceled."}, []string{"it is"}},
 		{"command that writes in read-only mode", tuitest.ReadOnlyState, "nodes", func(t *testing.T) []command.Command {
 			return []command.Command{newTestCommand(t, command.Command{Name: "look", Writes: true}, "echo", "written")}
-		}, []string{"X"}, []string{"Nothing can be changed now: the context prod is read-only."}, []string{"written"}},
+		}, []string{"X"}, []string{"Changes are disabled: the context prod is read-only."}, []string{"written"}},
 		{"command that reads in read-only mode", tuitest.ReadOnlyState, "nodes", func(t *testing.T) []command.Command {
 			return []command.Command{newTestCommand(t, command.Command{Name: "look"}, "echo", "only", "read")}
 		}, []string{"X"}, []string{"only read"}, nil},
@@ -103,7 +103,7 @@ func TestCommands(t *testing.T) {
 			return s
 		}, "nodes", func(t *testing.T) []command.Command {
 			return []command.Command{newTestCommand(t, command.Command{Name: "ssh", Kinds: node}, "echo", "{{.Node}}")}
-		}, []string{"X"}, []string{"begins with a dash, so the program would treat it as an option"}, []string{"exit code"}},
+		}, []string{"X"}, []string{"starts with a dash and would be parsed as a flag"}, []string{"exit code"}},
 		{"name that begins with a dash after --", func() *source.State {
 			s := tuitest.LiveState()
 			s.Nodes.Rows = []*source.Node{{Name: "-oProxyCommand=evil"}}
@@ -159,7 +159,7 @@ func TestCommandWithTerminal(t *testing.T) {
 		name, script string
 		shows        string
 	}{
-		{"success", "echo seen; exit 0", "edit is done: exit code 0"},
+		{"success", "echo seen; exit 0", "edit finished: exit code 0"},
 		{"failure", "echo no such host >&2; exit 255", "no such host"},
 		{"failure without output", "exit 4", "edit failed: exit code 4"},
 	} {
@@ -195,7 +195,7 @@ func TestOutputAfterNavigation(t *testing.T) {
 	_, cmd := d.Update(tea.KeyPressMsg(tea.Key{Code: 'X', Text: "X"}))
 	d.press("3")
 	d.runCmd(cmd)
-	d.assertShows("Services", "look is done: exit code 0", ":output shows its output")
+	d.assertShows("Services", "look finished: exit code 0", "type :output to see the output")
 	d.press(":")
 	d.typeText("output")
 	d.press("enter")
@@ -285,7 +285,7 @@ func TestColumns(t *testing.T) {
 			assertGolden(t, "things/columns-"+strings.ReplaceAll(path, "/", "-"), b.String())
 		})
 	}
-	for list, titles := range map[string][]string{"checks": {"Says", "flaps"}, "instances": {"Says"}} {
+	for list, titles := range map[string][]string{"checks": {"Says", "flaps", "Last"}, "instances": {"Says"}, "servers": {"If it goes"}} {
 		for _, title := range titles {
 			all := []pages.Column{{Title: title, Width: 30}, {Title: "New", Value: "{{.Node}}", After: title}}
 			if err := pages.ValidateColumns(list, all); err != nil {
@@ -298,11 +298,11 @@ func TestColumns(t *testing.T) {
 		column     pages.Column
 		want       string
 	}{
-		{"no title", "nodes", pages.Column{Value: "{{.Node}}"}, "needs a title"},
-		{"invalid width", "nodes", pages.Column{Title: "Node", Width: -1}, "from 1 to 500"},
-		{"after a missing column", "nodes", pages.Column{Title: "x", Value: "{{.Node}}", After: "y"}, `no column "y"`},
-		{"existing title", "nodes", pages.Column{Title: "node", Value: "{{.ID}}"}, "exists already"},
-		{"hidden with a value", "nodes", pages.Column{Title: "x", Value: "{{.ID}}", Hide: true}, "has a value and is hidden"},
+		{"no title", "nodes", pages.Column{Value: "{{.Node}}"}, "title is required"},
+		{"invalid width", "nodes", pages.Column{Title: "Node", Width: -1}, "between 1 and 500"},
+		{"after a missing column", "nodes", pages.Column{Title: "x", Value: "{{.Node}}", After: "y"}, `unknown column "y"`},
+		{"existing title", "nodes", pages.Column{Title: "node", Value: "{{.ID}}"}, "already exists"},
+		{"hidden with a value", "nodes", pages.Column{Title: "x", Value: "{{.ID}}", Hide: true}, "mutually exclusive"},
 		{"a field of another kind", "checks", pages.Column{Title: "x", Value: "{{.Port}}"}, `check has no field "Port"`},
 		{"field with the same value in every row", "nodes", pages.Column{Title: "x", Value: "{{.Context}}"}, "the same value in every row"},
 	} {
@@ -326,7 +326,7 @@ func TestCommandsInLineMode(t *testing.T) {
 	if err := RunLineMode(t.Context(), c, Streams{In: strings.NewReader("do run:look 2\nno\ndo run:look 3\nyes\nquit\n"), Out: &out}); err != nil {
 		t.Fatal(err)
 	}
-	for _, want := range []string{"Nothing was done.", "Running: echo 'it is client-1'", "it is client-1", "look: exit code 0"} {
+	for _, want := range []string{"Canceled.", "Running: echo 'it is client-1'", "it is client-1", "look: exit code 0"} {
 		if !strings.Contains(out.String(), want) {
 			t.Errorf("%q is not said:\n%s", want, out.String())
 		}

@@ -34,16 +34,16 @@ func builtinMenuCommands(env *page.Env, args menuArguments) []menuCommand {
 		contexts = append(contexts, c.Name)
 	}
 	return []menuCommand{
-		{"search", "TEXT", "list everything with this name", nil},
-		{"filter", "TEXT", "show only rows that match", args.Filters},
-		{"at", "TIME", "show the state at a time, such as 14:03, or 5m ago", nil},
-		{"now", "", "return to the current state", nil},
+		{"search", "TEXT", "search all objects by name", nil},
+		{"filter", "TEXT", "show only matching rows", args.Filters},
+		{"at", "TIME", "view history at a time (14:03) or a duration ago (5m)", nil},
+		{"now", "", "return to the live view", nil},
 		{"ctx", "NAME", "switch to another context", contexts},
 		{"dc", "NAME", "switch to another datacenter", env.State.Datacenters.Names},
-		{"run", "NAME", "run one of your commands", args.Commands},
-		{"output", "", "show the output of your last command", nil},
-		{"theme", "NAME", "change the colours", ui.ThemeNames()},
-		{"help", "", "list the keys", nil},
+		{"run", "NAME", "run a custom command", args.Commands},
+		{"output", "", "show the output of the last custom command", nil},
+		{"theme", "NAME", "change the color theme", ui.ThemeNames()},
+		{"help", "", "list keyboard shortcuts", nil},
 		{"quit", "", "quit", nil},
 	}
 }
@@ -54,8 +54,8 @@ func (m *commandMenu) Open(env *page.Env, n menuArguments) page.Effect {
 	menu := ui.NewPicker(ui.Picker{
 		Heading:       "Command",
 		AllowFreeText: true,
-		EmptyText:     "Enter runs what you have typed.",
-		Footer:        "enter runs, tab completes, esc closes",
+		EmptyText:     "Press enter to run the command as typed.",
+		Footer:        "enter to run, tab to complete, esc to close",
 		Find:          func(text string) []*ui.Item { return m.matchingItems(env, commands, strings.TrimLeft(text, " ")) },
 	}, "")
 	return page.Effect{Dialog: menu, Then: func(a ui.DialogResult) page.Effect {

@@ -89,7 +89,7 @@ func (m *Model) confirmAndRunCommand(name string) tea.Cmd {
 	}
 	return m.applyEffect(page.Effect{Dialog: q, Then: func(a ui.DialogResult) page.Effect {
 		if !a.OK {
-			return page.Effect{Message: "Nothing was done.", Level: ui.Info}
+			return page.Effect{Message: "Canceled.", Level: ui.Info}
 		}
 		return page.Effect{Run: func() { m.commands.confirmed = start() }}
 	}})
@@ -98,7 +98,7 @@ func (m *Model) confirmAndRunCommand(name string) tea.Cmd {
 // handleCommandDone shows a command's result and output.
 func (m *Model) handleCommandDone(msg commandDoneMsg) {
 	m.notice = "" // removes "Running …"
-	level, verb := ui.Passing, " is done: "
+	level, verb := ui.Passing, " finished: "
 	if msg.err != nil {
 		level, verb = ui.Critical, " failed: "
 	}
@@ -111,7 +111,7 @@ func (m *Model) handleCommandDone(msg commandDoneMsg) {
 	body := "$ " + msg.CommandLine() + "\n" + exitStatus + "\n\n" + msg.output
 	m.commands.lastOutput = &pageVisit{page: page.NewOutput(msg.Name, body), parent: msg.origin}
 	if m.history.current != msg.origin || m.isInputCaptured() {
-		m.setNotice(level, text+"; :output shows its output")
+		m.setNotice(level, text+"; type :output to see the output")
 		return
 	}
 	m.showVisit(m.commands.lastOutput)

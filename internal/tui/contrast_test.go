@@ -298,7 +298,7 @@ func TestColorBlindTheme(t *testing.T) {
 	const enough = 20
 	levels := map[ui.Level]string{ui.Passing: "passing", ui.Warning: "warning", ui.Critical: "critical", ui.Maintenance: "maintenance"}
 	for name, looks := range allThemes() {
-		if looks.Name != "colour-blind" {
+		if looks.Name != "color-blind" {
 			continue
 		}
 		th := ui.NewTheme(looks)

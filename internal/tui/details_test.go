@@ -18,7 +18,7 @@ func TestSelectedRowDetails(t *testing.T) {
 	c.Output += strings.Repeat("a line of a long output\n", 20) + "its last line"
 	d := newDriver(t, s, "services/web/client-2/web-3")
 	d.Update(tea.WindowSizeMsg{Width: 80, Height: 30})
-	d.assertShows("503 database is gone, critical for 2 min", "not in DNS; 2 of 3 instances of web are", "more lines: v enlarges this part")
+	d.assertShows("503 database is gone, critical for 2 min", "excluded from DNS; 2 of 3 web instances still healthy", "more lines: v to expand")
 	if strings.Contains(d.screenText(), "its last line") {
 		t.Error("the last line of the output fits into the small pane")
 	}
@@ -28,7 +28,7 @@ func TestSelectedRowDetails(t *testing.T) {
 	d.Update(tea.WindowSizeMsg{Width: 80, Height: 45})
 	d.assertShows("its last line")
 	d.press("v")
-	if d.assertShows("v shows them again"); strings.Contains(d.screenText(), "database is gone, critical for") {
+	if d.assertShows("Press v to show them"); strings.Contains(d.screenText(), "database is gone, critical for") {
 		t.Errorf("the details are not hidden:\n%s", d.screenText())
 	}
 	d.press("v")
@@ -47,7 +47,7 @@ func TestNewFailureIsVisible(t *testing.T) {
 	r.Passing, r.Critical = 0, 3
 	d.setState(now)
 	lines := strings.Split(d.screenText(), "\n")
-	if !strings.HasPrefix(lines[3], "  service-00333  ✗ critical  none of 3") || !strings.HasPrefix(lines[5], "▸ service-00100") {
+	if !strings.HasPrefix(lines[3], "  service-00333  ✗ critical  0 of 3") || !strings.HasPrefix(lines[5], "▸ service-00100") {
 		t.Errorf("the service without a healthy instance is not the first row, or the selection has moved:\n%s", d.screenText())
 	}
 }
@@ -64,10 +64,10 @@ func TestNodeMaintenanceListsAffectedServices(t *testing.T) {
 	d.press("M") // server-3 is in maintenance
 	d.press("down")
 	d.press("M")
-	d.assertShows("Maintenance of node client-1", "No healthy instance would be left of cache.")
+	d.assertShows("Maintenance mode for node client-1", "No healthy instances will remain for cache.")
 	d.typeText("new disk")
 	d.press("enter")
-	d.assertShows("Start maintenance?", "no healthy instance is left of cache", "ctl drain -reason='new disk' client-1")
+	d.assertShows("Enable maintenance mode?", "no healthy instances will remain for cache", "ctl drain -reason='new disk' client-1")
 	d.press("y")
 	want := []source.Action{source.MaintainNode{Node: "server-3"},
 		source.MaintainNode{Node: "client-1", Enable: true, Reason: "new disk"}}
@@ -76,5 +76,5 @@ func TestNodeMaintenanceListsAffectedServices(t *testing.T) {
 	}
 	d.press("home")
 	d.press("M")
-	d.assertShows("The services on client-2 are still being read; press M again.")
+	d.assertShows("Services on client-2 are still loading. Press M again.")
 }

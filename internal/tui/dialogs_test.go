@@ -21,10 +21,10 @@ func TestSearchEverywhere(t *testing.T) {
 	}{
 		{"service", "web", []string{"service  ✗ web", "check    ✗ web answers"}, "Overview › web"},
 		{"node", "client-2", []string{"node", "10.0.0.9"}, "Overview › client-2"},
-		{"key in a closed branch", "secret", []string{"key  ", "deep/down/secret"}, "Overview › Keys"},
+		{"key in a closed branch", "secret", []string{"key  ", "deep/down/secret"}, "Overview › KV store"},
 		{"page", "raft", []string{"page"}, "Raft"},
 		{"page by another name", "autopilot", []string{"page  ", "raft"}, "Raft"},
-		{"action", "mouse", []string{"action", "turn the mouse on"}, "The mouse is off"},
+		{"action", "mouse", []string{"action", "toggle mouse support"}, "Mouse disabled"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			d := newDriver(t, tuitest.LiveState(), "overview")
@@ -72,11 +72,11 @@ func TestSearchIgnoresLateResponses(t *testing.T) {
 func TestSearchWithoutKeys(t *testing.T) {
 	d := newDriver(t, tuitest.LiveState(), "overview")
 	d.feed.OnReadKeys = func(source.KeyRange) ([]source.Key, error) {
-		return nil, errors.New("cannot read keys: there is no connection to an agent")
+		return nil, errors.New("cannot read keys: not connected to an agent")
 	}
 	d.press("ctrl+p")
 	d.typeText("web")
-	d.assertShows("service  ✗ web", "incomplete: cannot read keys: there is no connection to an agent")
+	d.assertShows("service  ✗ web", "incomplete: cannot read keys: not connected to an agent")
 }
 
 func TestSearchReflectsStateChanges(t *testing.T) {
@@ -96,11 +96,11 @@ func TestSearchReflectsStateChanges(t *testing.T) {
 func TestHelpFiltersAndRunsActions(t *testing.T) {
 	d := newDriver(t, tuitest.LiveState(), "services")
 	d.press("?")
-	if s := d.screenText(); strings.Index(s, "show only problems") > strings.Index(s, "reverse the order") {
+	if s := d.screenText(); strings.Index(s, "show only problems") > strings.Index(s, "reverse the sort order") {
 		t.Errorf("the keys of the page are not first:\n%s", s)
 	}
 	d.typeText("ma")
-	if s := d.screenText(); strings.Index(s, "maintenance mode") > strings.Index(s, "command line") {
+	if s := d.screenText(); strings.Index(s, "maintenance mode") > strings.Index(s, "command prompt") {
 		t.Errorf("a word that begins with the text is not before one that contains it:\n%s", s)
 	}
 	d.press("ctrl+u")

@@ -20,12 +20,12 @@ func TestCompareKeys(t *testing.T) {
 	}
 	d.press("=")
 	d.replaceInput("app/")
-	d.assertShows("Enter another name")
+	d.assertShows("Enter a different name")
 	d.replaceInput("@nowhere")
-	d.assertShows("There is no context nowhere.")
+	d.assertShows("Unknown context: nowhere.")
 	d.replaceInput("old/")
-	d.assertShows("3 of 4 keys differ: - is app/, + is old/", "app/url", "  -host: db2", "  +host: db1", "   port: 5432",
-		"only in app/: app/key", "1 and 0 bytes that are not text", "only in old/: old/z", "  +gone")
+	d.assertShows("3 of 4 keys changed from app/ (-) to old/ (+)", "app/url", "  -host: db2", "  +host: db1", "   port: 5432",
+		"only in app/: app/key", "binary values: 1 vs. 0 bytes", "only in old/: old/z", "  +gone")
 	d.press("C")
 	d.assertShows("ctl kv diff -values app/ old/")
 	d.press("esc")
@@ -37,7 +37,7 @@ func TestCompareKeys(t *testing.T) {
 	}
 	d.press("=")
 	d.replaceInput("@test")
-	d.assertShows("1 of 3 keys differ: - is app/, + is @test app/", "  -port: 5432", "  +port: 5433")
+	d.assertShows("1 of 3 keys changed from app/ (-) to @test app/ (+)", "  -port: 5432", "  +port: 5433")
 	if requested.Context != "test" || requested.Key != "app/" || !requested.Recurse {
 		t.Errorf("read %+v", requested)
 	}

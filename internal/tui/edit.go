@@ -57,7 +57,7 @@ func (e *editor) writeDraftCmd(v *page.Edit) tea.Cmd {
 // writeDraft writes the text to a file that only the operator can read.
 func writeDraft(dir string, edit *page.Edit) (string, error) {
 	if err := os.MkdirAll(dir, 0o700); err != nil {
-		return "", fmt.Errorf("create the directory of drafts: %w", err)
+		return "", fmt.Errorf("cannot create the drafts directory: %w", err)
 	}
 	name := strings.Map(func(r rune) rune {
 		if r == '/' || r == '*' || r < ' ' || r == os.PathSeparator {
@@ -76,11 +76,11 @@ func writeDraft(dir string, edit *page.Edit) (string, error) {
 	// CreateTemp sets mode 0600.
 	f, err := os.CreateTemp(dir, base+"-*"+ext)
 	if err != nil {
-		return "", fmt.Errorf("write a draft: %w", err)
+		return "", fmt.Errorf("cannot write the draft: %w", err)
 	}
 	_, err = f.Write(edit.Text)
 	if err := errors.Join(err, f.Close()); err != nil {
-		return "", fmt.Errorf("write a draft: %w", err)
+		return "", fmt.Errorf("cannot write the draft: %w", err)
 	}
 	return f.Name(), nil
 }
@@ -98,7 +98,7 @@ func (e *editor) advanceEdit(msg tea.Msg) (page.Effect, tea.Cmd) {
 		}
 	case editorExitedMsg:
 		if msg.err != nil {
-			return page.Effect{Message: "The editor " + e.command + " failed: " + msg.err.Error() + "; set EDITOR. The text is in " + msg.file, Level: ui.Critical}, nil
+			return page.Effect{Message: "Editor " + e.command + " failed: " + msg.err.Error() + "; check $EDITOR. Your draft is saved in " + msg.file, Level: ui.Critical}, nil
 		}
 		return page.Effect{}, func() tea.Msg {
 			text, err := os.ReadFile(msg.file)
@@ -119,7 +119,7 @@ func editorCommand(command, file string) *exec.Cmd {
 // saveEditedText saves the edited text if it has changed.
 func (e *editor) saveEditedText(msg draftReadMsg) (page.Effect, tea.Cmd) {
 	if msg.err != nil {
-		return page.Effect{Message: "Could not read the text: " + msg.err.Error(), Level: ui.Critical}, nil
+		return page.Effect{Message: "Could not read the draft: " + msg.err.Error(), Level: ui.Critical}, nil
 	}
 	text := msg.text
 	// Editors append a trailing newline. Remove it if the value had none.
@@ -127,7 +127,7 @@ func (e *editor) saveEditedText(msg draftReadMsg) (page.Effect, tea.Cmd) {
 		text = bytes.TrimSuffix(text, []byte("\n"))
 	}
 	if bytes.Equal(text, msg.edit.Text) {
-		return page.Effect{Message: "Not changed, so nothing was written.", Level: ui.Info}, removeDraftCmd(msg.file)
+		return page.Effect{Message: "No changes to save.", Level: ui.Info}, removeDraftCmd(msg.file)
 	}
 	e.unsavedDraft = msg.file
 	return msg.edit.Saved(text), nil
@@ -150,7 +150,7 @@ func (e *editor) removeDraftIfSaved(draft string, saveErr error) tea.Cmd {
 func removeDraftCmd(file string) tea.Cmd {
 	return func() tea.Msg {
 		if err := os.Remove(file); err != nil && !errors.Is(err, fs.ErrNotExist) {
-			return noticeMsg{"The draft " + file + " could not be deleted: " + err.Error(), ui.Warning}
+			return noticeMsg{"Could not delete the draft " + file + ": " + err.Error(), ui.Warning}
 		}
 		return nil
 	}

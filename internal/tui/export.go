@@ -14,12 +14,13 @@ import (
 
 // promptSavePage prompts for a file name and writes the page to that file.
 func promptSavePage(p page.Page, env *page.Env) page.Effect {
-	prompt := &ui.InputDialog{Question: "Save this view", Hint: "A new file; its extension is the format: .csv, .json, .yaml or .txt", Validate: func(s string) string {
+	prompt := &ui.InputDialog{Question: "Save this view", Hint: "Name of a new file. The extension sets the format: .csv, " +
+		".json, .yaml or .txt", Validate: func(s string) string {
 		switch filepath.Ext(s) {
 		case ".csv", ".json", ".yaml", ".txt":
 			return ""
 		}
-		return "The name must end in .csv, .json, .yaml or .txt; esc cancels."
+		return "The file name must end in .csv, .json, .yaml or .txt."
 	}}
 	prompt.Input.Set(strings.ReplaceAll(strings.Trim(p.Path(), "/"), "/", "-") + ".csv")
 	return page.Effect{Dialog: prompt, Then: func(result ui.DialogResult) page.Effect {
@@ -28,11 +29,11 @@ func promptSavePage(p page.Page, env *page.Env) page.Effect {
 		}
 		text, err := encodePage(filepath.Ext(result.Text), p, env)
 		if err != nil {
-			return page.Effect{Message: "Not saved: " + err.Error(), Level: ui.Critical}
+			return page.Effect{Message: "Save failed: " + err.Error(), Level: ui.Critical}
 		}
 		return page.Effect{File: &page.File{Name: result.Text, Text: append([]byte{}, text...), Then: func(_ []byte, err error) page.Effect {
 			if err != nil {
-				return page.Effect{Message: "Not saved: " + err.Error(), Level: ui.Critical}
+				return page.Effect{Message: "Save failed: " + err.Error(), Level: ui.Critical}
 			}
 			return page.Effect{Message: "Saved to " + result.Text, Level: ui.Passing}
 		}}}

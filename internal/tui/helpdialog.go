@@ -10,15 +10,15 @@ import (
 // openHelpDialog returns an effect that lists the shortcuts: the page's first, then all others. Enter executes the
 // selected action.
 func openHelpDialog(env *page.Env, p page.Page) page.Effect {
-	foot := "type to search, enter does it, esc closes"
+	foot := "type to search, enter to run, esc to close"
 	if env.ReadOnlyReason != "" {
-		foot = "without changes: " + env.ReadOnlyReason
+		foot = "changes are disabled: " + env.ReadOnlyReason
 	}
 	hints := p.Hints(env)
 	return page.Effect{
 		Dialog: ui.NewPicker(ui.Picker{
-			Heading:   "Keys of " + p.Title() + ", then all others",
-			EmptyText: "No key does this.",
+			Heading:   "Shortcuts: " + p.Title(),
+			EmptyText: "No matching shortcuts.",
 			CloseKeys: env.Keys.Binding(ui.Help).Keys,
 			Footer:    foot,
 			Find:      func(text string) []*ui.Item { return shortcutItems(env, hints, p.Title(), text) },
@@ -39,7 +39,7 @@ func shortcutItems(env *page.Env, hints []ui.Hint, pageTitle, query string) []*u
 		}
 		listed[b.Action] = true
 		if r, missing := env.DeniedActions[b.Action]; missing {
-			what = "missing is " + r.String() + ": " + what
+			what = "requires " + r.String() + ": " + what
 		}
 		keys := strings.Join(b.Keys, " ")
 		item := &ui.Item{ID: string(b.Action), Label: keys, Name: what, Note: group}

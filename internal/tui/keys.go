@@ -31,7 +31,7 @@ func (m *Model) handleKey(key, text string) tea.Cmd {
 	copied := m.lastCommand
 	m.notice, m.lastCommand = "", ""
 	if a == ui.CopyCtl && copied != "" {
-		return m.applyEffect(page.Effect{Copy: copied, CopyLabel: "command of the last action"})
+		return m.applyEffect(page.Effect{Copy: copied, CopyLabel: "command for the last action"})
 	}
 	return m.doAction(a)
 }
@@ -57,13 +57,14 @@ func (m *Model) executeMenuCommand(line string) tea.Cmd {
 	case "filter":
 		return m.applyFilterAndSearch(rest)
 	case "theme":
+		rest = ui.CanonicalThemeName(rest)
 		if !slices.Contains(ui.ThemeNames(), rest) {
-			m.setNotice(ui.Warning, "There is no such theme: use "+strings.Join(ui.ThemeNames(), ", ")+".")
+			m.setNotice(ui.Warning, "Unknown theme: use "+strings.Join(ui.ThemeNames(), ", ")+".")
 			return nil
 		}
 		m.c.Looks.Name = rest
 		m.updateTheme()
-		m.setNotice(ui.Info, "The theme is "+rest+".")
+		m.setNotice(ui.Info, "Theme set to "+rest+".")
 		return nil
 	case "ctx", "context":
 		if rest != "" {
@@ -77,7 +78,7 @@ func (m *Model) executeMenuCommand(line string) tea.Cmd {
 		return m.confirmAndRunCommand(rest)
 	case "output":
 		if m.commands.lastOutput == nil {
-			m.setNotice(ui.Info, "None of your commands has written any output yet.")
+			m.setNotice(ui.Info, "No custom command output yet.")
 			return nil
 		}
 		m.showVisit(m.commands.lastOutput)
@@ -89,7 +90,8 @@ func (m *Model) executeMenuCommand(line string) tea.Cmd {
 	}
 	p, err := pages.Open(line)
 	if err != nil {
-		m.setNotice(ui.Warning, err.Error()+"; also: theme NAME, ctx NAME, dc NAME, filter TEXT, at TIME, now, run NAME, output, help, quit")
+		m.setNotice(ui.Warning, err.Error()+"; other commands: theme NAME, ctx NAME, dc NAME, filter TEXT, at TIME, now, run "+
+			"NAME, output, help, quit")
 		return nil
 	}
 	return m.openPage(p, nil)
@@ -149,14 +151,14 @@ func (m *Model) doAction(a ui.Action) tea.Cmd {
 	case ui.Mouse:
 		m.mouse.enabled = !m.mouse.enabled
 		if m.mouse.enabled {
-			m.setNotice(ui.Info, "The mouse is on.")
+			m.setNotice(ui.Info, "Mouse enabled.")
 		} else {
-			m.setNotice(ui.Info, "The mouse is off: you can select text.")
+			m.setNotice(ui.Info, "Mouse disabled. You can now select text.")
 		}
 		return nil
 	case ui.Details:
 		if m.details = m.details.Next(); m.details == page.NoDetails {
-			m.setNotice(ui.Info, "The details are hidden; "+m.c.Keys.Key(a)+" shows them again.")
+			m.setNotice(ui.Info, "Details hidden. Press "+m.c.Keys.Key(a)+" to show them.")
 		}
 		return nil
 	case ui.Redraw:
@@ -177,7 +179,7 @@ func (m *Model) doAction(a ui.Action) tea.Cmd {
 		return m.applyEffect(page.ReadOnlyWarning(env.ReadOnlyReason))
 	}
 	if r, missing := m.permissions.DeniedActions(env, m.history.current.page)[a]; missing {
-		return m.applyEffect(page.Message(ui.Warning, "Your token may not do this: missing is "+r.String()+"."))
+		return m.applyEffect(page.Message(ui.Warning, "Permission denied: your token lacks "+r.String()+"."))
 	}
 	return m.applyEffect(m.history.current.page.Do(env, a))
 }
@@ -209,6 +211,6 @@ func (m *Model) clearFilterOrGoBack() {
 	case m.cluster.historical != nil:
 		m.cluster.resumeLive()
 	default:
-		m.setNotice(ui.Info, m.c.Keys.Key(ui.Quit)+" quits.")
+		m.setNotice(ui.Info, "Press "+m.c.Keys.Key(ui.Quit)+" to quit.")
 	}
 }

@@ -91,7 +91,7 @@ func (s *screenRenderer) Draw(sc *scene, width, height int) ([]string, *tea.Curs
 		return nil, nil
 	}
 	if width < minScreenWidth || height < minScreenHeight {
-		text := ui.Wrap("ctl needs "+strconv.Itoa(minScreenWidth)+" columns and "+strconv.Itoa(minScreenHeight)+" lines, 80x24 for everything", width)
+		text := ui.Wrap("Terminal too small: need "+strconv.Itoa(minScreenWidth)+" columns and "+strconv.Itoa(minScreenHeight)+" rows, ideally 80x24", width)
 		return ui.FitLineCount(text, height), nil
 	}
 	lines := s.drawHeaderAndBanners(sc, width, height)
@@ -232,7 +232,7 @@ func (s *screenRenderer) appendClusterStatus(b *lineBuilder, sc *scene) {
 		return
 	}
 	if skew := conn.Skew.Abs(); skew >= 2*time.Second {
-		notes = append(notes, page.NewNote(ui.Warning, "clocks differ by "+format.Age(skew)))
+		notes = append(notes, page.NewNote(ui.Warning, "clock skew "+format.Age(skew)))
 	}
 	for i, n := range notes {
 		text := n.Text
@@ -360,21 +360,21 @@ func (s *screenRenderer) drawBanners(sc *scene, width, height int) []string {
 	}
 	switch {
 	case conn.Link == source.Lost:
-		text := g.Critical + " disconnected: what you see is " + format.Age(sc.Now.Sub(conn.Since)) + " old"
+		text := g.Critical + " disconnected: data is " + format.Age(sc.Now.Sub(conn.Since)) + " old"
 		if height < tallHeaderMinHeight {
 			text = g.Critical + " " + format.Age(sc.Now.Sub(conn.Since)) + " old"
 		}
 		add(s.Theme.Alarm, text+s.formatReconnectStatus(sc))
 	case conn.Link == source.Connecting && conn.Problem != nil:
-		add(s.Theme.Alarm, g.Critical+" no agent yet: "+conn.Problem.Text+s.formatReconnectStatus(sc))
+		add(s.Theme.Alarm, g.Critical+" cannot connect: "+conn.Problem.Text+s.formatReconnectStatus(sc))
 	case sc.State.IsLeaderless():
-		add(s.Theme.Alarm, g.Critical+" no leader: reads are stale, writes are off"+s.formatLeaderCandidates(sc.State))
+		add(s.Theme.Alarm, g.Critical+" no leader: reads are stale, writes are disabled"+s.formatLeaderCandidates(sc.State))
 	}
 	if conn.Instead != "" && conn.Link == source.Connected {
-		add(s.Theme.Notice, conn.Instead+" does not answer: using "+conn.Agent.Node+" at "+conn.Address)
+		add(s.Theme.Notice, conn.Instead+" is unreachable: using "+conn.Agent.Node+" at "+conn.Address)
 	}
 	if a := conn.Away; a.IsNoteworthy() && conn.Link == source.Connected {
-		add(s.Theme.Notice, formatOutageSummary(a)+" ("+sc.Env.Keys.Key(ui.Back)+" hides this)")
+		add(s.Theme.Notice, formatOutageSummary(a)+" ("+sc.Env.Keys.Key(ui.Back)+" to dismiss)")
 	}
 	if height < tallHeaderMinHeight && len(out) > 1 {
 		out = out[:1]
@@ -385,16 +385,16 @@ func (s *screenRenderer) drawBanners(sc *scene, width, height int) []string {
 // formatReconnectStatus describes the next reconnection attempt.
 func (s *screenRenderer) formatReconnectStatus(sc *scene) string {
 	conn, sep := &sc.State.Connection, " "+s.Theme.Glyphs.Dot+" "
-	text := sep + "trying now"
+	text := sep + "reconnecting"
 	if !conn.RetryAt.IsZero() {
-		text = sep + "next try in " + format.Age(conn.RetryAt.Sub(sc.Now)+time.Second-1)
+		text = sep + "retrying in " + format.Age(conn.RetryAt.Sub(sc.Now)+time.Second-1)
 	}
 	if conn.Attempt > 1 {
-		text += " (" + strconv.Itoa(conn.Attempt) + " so far)"
+		text += " (" + strconv.Itoa(conn.Attempt) + " attempts)"
 	}
-	text += sep + sc.Env.Keys.Key(ui.Retry) + " now"
+	text += sep + sc.Env.Keys.Key(ui.Retry) + " retry now"
 	if len(conn.Others) > 0 {
-		text += sep + strconv.Itoa(len(conn.Others)) + " more addresses"
+		text += sep + "fallback addresses: " + strconv.Itoa(len(conn.Others))
 	}
 	if conn.Problem != nil && conn.Link == source.Lost {
 		text += sep + conn.Problem.Text
@@ -409,9 +409,9 @@ func (s *screenRenderer) formatLeaderCandidates(state *source.State) string {
 		text := cmp.Or(p.Name, p.ID)
 		switch {
 		case p.Ended:
-			text += " (no answer)"
+			text += " (unreachable)"
 		case p.Known && p.LastContact > 0:
-			text += " (heard " + formatMillis(p.LastContact) + " ago)"
+			text += " (seen " + formatMillis(p.LastContact) + " ago)"
 		case p.Serf != "":
 			text += " (" + p.Serf + ")"
 		}
@@ -445,9 +445,9 @@ func formatOutageSummary(a *source.OutageSummary) string {
 	add(int(min(a.Writes, 1<<31)), "write", "writes")
 	span := format.Age(a.To.Sub(a.From))
 	if a.To.Sub(a.From) < time.Second {
-		span = "less than a second"
+		span = "under 1 s"
 	}
-	return "while away for " + span + ": " + strings.Join(parts, ", ")
+	return "while disconnected for " + span + ": " + strings.Join(parts, ", ")
 }
 
 // drawFooter draws the last line: the filter that is being typed, a notice, or hints.
@@ -483,7 +483,7 @@ func missingSelectionNotice(sc *scene) string {
 	case id == "", sc.ShowsHistorical && g.Total() == 0: // it is not known whether the object existed
 		return ""
 	case sc.ShowsHistorical:
-		return id + " did not exist then"
+		return id + " did not exist at that time"
 	}
 	return id + " is no longer listed"
 }
@@ -506,22 +506,22 @@ func footerHints(sc *scene) []ui.Hint {
 func (s *screenRenderer) playbackBannerText(sc *scene, short bool) string {
 	dot, key := " "+s.Theme.Glyphs.Dot+" ", sc.Env.Keys.Key
 	at := sc.Historical.AsOf
-	text := "state of " + at.Format("15:04:05") + ", " + format.Age(sc.Now.Sub(at)) + " ago"
+	text := "history at " + at.Format("15:04:05") + ", " + format.Age(sc.Now.Sub(at)) + " ago"
 	switch {
 	case short && !sc.ShowsHistorical:
-		return "now; others the " + text + dot + key(ui.Present) + " now"
+		return "live; other pages: " + text + dot + key(ui.Present) + " go live"
 	case short:
-		return text + dot + key(ui.Present) + " now"
+		return text + dot + key(ui.Present) + " go live"
 	case !sc.ShowsHistorical:
-		text = "this page shows now, others the " + text
+		text = "this page is live; others show " + text
 	}
-	text += dot + key(ui.Older) + " older, " + key(ui.Newer) + " newer, " + key(ui.Present) + " returns to now"
+	text += dot + key(ui.Older) + " older, " + key(ui.Newer) + " newer, " + key(ui.Present) + " go live"
 	if sc.Historical.Connection.Link == source.Lost {
-		text += dot + "the agent was out of reach"
+		text += dot + "agent was unreachable"
 	}
 	if e := sc.Historical.Recent.Events; len(e) > 0 && sc.ShowsHistorical {
 		last := &e[len(e)-1]
-		text += dot + "last " + last.Kind.String() + ": " + last.Object + " " + last.Text
+		text += dot + "last change: " + last.Kind.String() + " " + last.Object + " " + last.Text
 	}
 	return text
 }

@@ -52,7 +52,8 @@ func RunLineMode(ctx context.Context, c Config, s Streams) error {
 	}
 	r.printPage()
 	for ctx.Err() == nil {
-		r.printLine("Number opens a row. back, next, find TEXT here, search TEXT everywhere, go PAGE, do ACTION [NUMBER], again, help, quit.")
+		r.printLine("Enter a row number to open it, or: back, next, find TEXT (this page), search TEXT (all pages), go PAGE, " +
+			"do ACTION [NUMBER], refresh, help, quit.")
 		fmt.Fprint(r.out, "> ")
 		if !r.in.Scan() {
 			fmt.Fprintln(r.out)
@@ -82,7 +83,7 @@ func (r *lineMode) printNewEvents() {
 		}
 	}
 	if count > 10 {
-		r.printLine("And " + strconv.Itoa(count-10) + " more changes: go events")
+		r.printLine("And " + strconv.Itoa(count-10) + " more changes. Type \"go events\" to list them.")
 	}
 }
 
@@ -96,10 +97,10 @@ func (r *lineMode) printPage() {
 	r.printLine(strings.Join(titles, ", ") + ". " + r.m.cluster.displayName() + ", " + r.m.cluster.state.Connection.Link.String() + ".")
 	if r.m.cluster.historical != nil {
 		now := r.m.c.Now()
-		r.printLine("State of " + r.m.cluster.historical.AsOf.Format("15:04:05") + ", " + format.Age(now.Sub(r.m.cluster.historical.AsOf)) + " ago.")
+		r.printLine("History at " + r.m.cluster.historical.AsOf.Format("15:04:05") + ", " + format.Age(now.Sub(r.m.cluster.historical.AsOf)) + " ago.")
 	}
 	if reason := r.m.cluster.readOnlyReason(); reason != "" {
-		r.printLine("Nothing can be changed: " + reason + ".")
+		r.printLine("Changes are disabled: " + reason + ".")
 	}
 	s := r.m.history.current.page.Sheet(r.m.pageEnv())
 	for _, f := range s.Facts {
@@ -110,14 +111,14 @@ func (r *lineMode) printPage() {
 		return
 	}
 	if f := r.m.history.currentGrid().Filter(); f != "" {
-		r.printLine("Found with " + f + ": " + strconv.Itoa(len(s.Rows)))
+		r.printLine("Rows matching " + f + ": " + strconv.Itoa(len(s.Rows)))
 	}
 	end := min(r.firstRow+rowsPerListing, len(s.Rows))
 	for i := r.firstRow; i < end; i++ {
 		r.printLine(strconv.Itoa(i+1) + ") " + formatLabeledRow(s.Titles, s.Rows[i]))
 	}
 	if end < len(s.Rows) {
-		r.printLine("Rows " + strconv.Itoa(r.firstRow+1) + " to " + strconv.Itoa(end) + " of " + strconv.Itoa(len(s.Rows)) + "; next goes on.")
+		r.printLine("Rows " + strconv.Itoa(r.firstRow+1) + " to " + strconv.Itoa(end) + " of " + strconv.Itoa(len(s.Rows)) + ". Type \"next\" for more.")
 	}
 }
 
@@ -137,7 +138,7 @@ func formatLabeledRow(titles, row []string) string {
 	return strings.Join(parts, ", ")
 }
 
-const searchUsage = "search TEXT lists the services, nodes, checks, keys and pages with this name."
+const searchUsage = "Type \"search TEXT\" to find services, nodes, checks, keys and pages by name."
 
 // handleInput executes a line of input. It returns true to quit.
 func (r *lineMode) handleInput(ctx context.Context, line string) (quit bool) {
@@ -161,14 +162,14 @@ func (r *lineMode) handleInput(ctx context.Context, line string) (quit bool) {
 	case "n", "next":
 		if r.firstRow += rowsPerListing; r.firstRow >= len(r.m.history.current.page.Sheet(r.m.pageEnv()).Rows) {
 			r.firstRow = 0
-			r.printLine("From the beginning.")
+			r.printLine("Back to the first row.")
 		}
 		r.printPage()
 	case "f", "find":
 		r.m.history.currentGrid().SetFilter(rest)
 		r.firstRow = 0
 		r.printPage()
-	case "r", "again":
+	case "r", "refresh", "again":
 		r.waitUntilLoaded(ctx)
 		r.printPage()
 	case "s", "search":
@@ -187,9 +188,9 @@ func (r *lineMode) handleInput(ctx context.Context, line string) (quit bool) {
 		for _, b := range r.m.c.Keys.Bindings() {
 			r.printLine("do " + string(b.Action) + ": " + b.Help)
 		}
-		r.printLine("at TIME: the state at a time of day such as 14:03, or some time ago, such as 5m")
+		r.printLine("at TIME: view history at a time (14:03) or a duration ago (5m)")
 	default:
-		r.printLine("Not understood: " + ui.Sanitize(word) + ".")
+		r.printLine("Unknown command: " + ui.Sanitize(word) + ".")
 	}
 	return false
 }
@@ -218,7 +219,7 @@ func (r *lineMode) openPage(ctx context.Context, p page.Page) {
 func (r *lineMode) selectRow(n int) bool {
 	s := r.m.history.current.page.Sheet(r.m.pageEnv())
 	if n < 1 || n > len(s.Rows) || s.Select == nil {
-		r.printLine("There is no row " + strconv.Itoa(n) + ".")
+		r.printLine("Invalid row number: " + strconv.Itoa(n) + ".")
 		return false
 	}
 	s.Select(n - 1)
@@ -231,12 +232,12 @@ func (r *lineMode) doNamedAction(ctx context.Context, text string) {
 	name, number, _ := strings.Cut(text, " ")
 	b := r.m.c.Keys.Binding(ui.Action(name))
 	if b.Action == ui.NoAction {
-		r.printLine("No action is called " + ui.Sanitize(name) + "; help lists them.")
+		r.printLine("Unknown action: " + ui.Sanitize(name) + ". Type \"help\" to list the actions.")
 		return
 	}
 	if b.Mutates {
 		if reason := r.m.cluster.readOnlyReason(); reason != "" {
-			r.printLine("Nothing can be changed: " + reason + ".")
+			r.printLine("Changes are disabled: " + reason + ".")
 			return
 		}
 	}
@@ -252,19 +253,19 @@ func (r *lineMode) doNamedAction(ctx context.Context, text string) {
 	}
 	switch b.Action {
 	case ui.Screens:
-		r.printLine("go PAGE opens one: there are " + strings.Join(pages.ScreenNames(), ", ") + ".")
+		r.printLine("Type \"go PAGE\" to open one of these pages: " + strings.Join(pages.ScreenNames(), ", ") + ".")
 		return
 	case ui.Older, ui.Newer, ui.Present:
 		r.syncAndPrintPlayback(r.m.cluster.doPlaybackAction(b.Action, r.m.history.current.page))
 		return
 	case ui.Token:
-		r.printLine("Restart with --token-file or CTL_HTTP_TOKEN: a token would be visible here.")
+		r.printLine("Typed input is visible in this mode. To use another token, restart with --token-file or CTL_HTTP_TOKEN.")
 		return
 	case ui.Search:
 		r.printLine(searchUsage)
 		return
 	case ui.Rewind:
-		r.printLine("at TIME shows the state at a time of day such as 14:03, or some time ago, such as 5m.")
+		r.printLine("Type \"at TIME\" to view history at a time (14:03) or a duration ago (5m).")
 		return
 	default: // actions of the page, below
 	}
@@ -293,7 +294,7 @@ func (r *lineMode) runCustomCommand(ctx context.Context, name string) {
 		return
 	}
 	if confirm := p.ConfirmDialog(r.m.cluster.displayName(), r.m.c.Session.ConfirmText); confirm != nil && !r.runDialog(confirm).OK {
-		r.printLine("Nothing was done.")
+		r.printLine("Canceled.")
 		return
 	}
 	r.printLine("Running: " + p.CommandLine())
@@ -371,7 +372,7 @@ func (r *lineMode) applyEffect(ctx context.Context, e page.Effect) {
 			r.printLine("Could not " + a.Describe() + ": " + err.Error())
 			return
 		default:
-			r.printLine("Done: " + o.Text + ". The same by command: " + a.Command())
+			r.printLine("Done: " + o.Text + ". Equivalent command: " + a.Command())
 		}
 	}
 	if e.Probe != nil {
@@ -393,13 +394,13 @@ func (r *lineMode) applyEffect(ctx context.Context, e page.Effect) {
 		r.applyEffect(ctx, e.File.Then(text, err))
 	}
 	if e.Copy != "" {
-		r.printLine("The " + e.CopyLabel + ": " + ui.Sanitize(e.Copy))
+		r.printLine("Copy " + e.CopyLabel + ": " + ui.Sanitize(e.Copy))
 	}
 	if e.Edit != nil {
 		r.promptForNewValue(ctx, e.Edit)
 	}
 	if e.Switch != nil {
-		r.printLine("Restart with --context or --datacenter for another cluster.")
+		r.printLine("To switch clusters, restart with --context or --datacenter.")
 	}
 }
 
@@ -414,7 +415,7 @@ func (r *lineMode) runDialog(d ui.Dialog) ui.DialogResult {
 		if want == "" {
 			want = "yes"
 		}
-		fmt.Fprint(r.out, "Type "+want+" to go on, anything else is no: ")
+		fmt.Fprint(r.out, "Type "+want+" to confirm, or anything else to cancel: ")
 		return ui.DialogResult{OK: r.readLine() == want}
 	case *ui.ChoiceDialog:
 		fmt.Fprint(r.out, "Number: ")
@@ -422,7 +423,7 @@ func (r *lineMode) runDialog(d ui.Dialog) ui.DialogResult {
 		return ui.DialogResult{OK: err == nil && n >= 1 && n <= len(d.Options), Choice: n - 1}
 	case *ui.InputDialog:
 		for {
-			fmt.Fprint(r.out, "Text, or a single dot to cancel: ")
+			fmt.Fprint(r.out, "Enter text, or a single dot to cancel: ")
 			text := r.readLine()
 			if text == "." {
 				return ui.DialogResult{}
@@ -451,21 +452,21 @@ func (r *lineMode) readLine() string {
 
 // promptForNewValue reads a new value, terminated by a line with a single dot.
 func (r *lineMode) promptForNewValue(ctx context.Context, e *page.Edit) {
-	r.printLine("The value of " + ui.Sanitize(e.Name) + " is now:")
+	r.printLine("Current value of " + ui.Sanitize(e.Name) + ":")
 	for _, l := range ui.SplitLines(string(e.Text)) {
 		r.printLine("  " + l)
 	}
-	r.printLine("Enter the new value, then a line with a single dot; only a dot keeps the old value.")
+	r.printLine("Enter the new value, followed by a line with a single dot. Enter only the dot to keep the current value.")
 	var lines []string
 	for r.in.Scan() && r.in.Text() != "." {
 		lines = append(lines, r.in.Text())
 	}
 	if err := r.in.Err(); err != nil && !errors.Is(err, io.EOF) {
-		r.printLine("Could not read the text: " + err.Error())
+		r.printLine("Could not read the input: " + err.Error())
 		return
 	}
 	if len(lines) == 0 {
-		r.printLine("Not changed.")
+		r.printLine("No changes to save.")
 		return
 	}
 	r.applyEffect(ctx, e.Saved([]byte(strings.Join(lines, "\n"))))

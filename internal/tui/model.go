@@ -369,7 +369,7 @@ func (m *Model) applyEffect(e page.Effect) tea.Cmd {
 	}
 	if e.Switch != nil {
 		if connect, to := m.c.Connect, *e.Switch; connect == nil {
-			m.setNotice(ui.Warning, "There are no other contexts.")
+			m.setNotice(ui.Warning, "No other contexts are configured.")
 		} else {
 			to.Context = cmp.Or(to.Context, m.c.Session.Context) // only the datacenter changes
 			cmds = append(cmds, func() tea.Msg {
@@ -403,13 +403,13 @@ func (m *Model) handleActionsDone(msg actionsDoneMsg) tea.Cmd {
 	case msg.done != nil:
 		e := msg.done(msg.outcome, msg.err)
 		if msg.err != nil && msg.draft != "" && e.Message != "" {
-			e.Message += "; your text is kept in " + msg.draft
+			e.Message += "; your draft is saved in " + msg.draft
 		}
 		return tea.Batch(cleanup, m.applyEffect(e))
 	case msg.err != nil:
 		m.setNotice(ui.Critical, msg.failureMessage())
 	default:
-		m.setNotice(ui.Passing, msg.outcome.Text+" · "+m.c.Keys.Key(ui.CopyCtl)+" copies: "+m.lastCommand)
+		m.setNotice(ui.Passing, msg.outcome.Text+" · "+m.c.Keys.Key(ui.CopyCtl)+" to copy: "+m.lastCommand)
 	}
 	return cleanup
 }
@@ -419,7 +419,7 @@ func (m *Model) handleActionsDone(msg actionsDoneMsg) tea.Cmd {
 func (m *Model) handleContinuation(msg continuationMsg) tea.Cmd {
 	e := msg.then()
 	if e.Message == "" && (msg.requester != requester{m.history.current, m.cluster.closed} || m.isInputCaptured()) {
-		m.setNotice(ui.Warning, "The action was cancelled, because you opened another page; repeat it.")
+		m.setNotice(ui.Warning, "Action canceled because you left the page. Try again.")
 		return nil
 	}
 	m.notice = "" // removes "Reading …"
@@ -453,7 +453,7 @@ func (m *Model) handleSessionSwitched(msg sessionSwitchedMsg) tea.Cmd {
 	m.history, m.interest = history{}, source.Interest{}
 	m.showVisit(&pageVisit{page: p})
 	m.c.Session.Feed.SetInterest(m.interest)
-	m.setNotice(ui.Passing, "Now in "+m.cluster.displayName())
+	m.setNotice(ui.Passing, "Switched to "+m.cluster.displayName())
 	return tea.Batch(m.cluster.waitForChangeCmd(0), m.runInitialEffect())
 }
 

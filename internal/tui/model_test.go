@@ -69,7 +69,7 @@ func TestScreenList(t *testing.T) {
 	d.press("end")
 	d.assertShows("▸ consul")
 	d.press("o")
-	d.assertShows("Open a page", "1  overview", "5  keys", "9  contexts")
+	d.assertShows("Open a page", "1  overview", "5  KV store", "9  contexts")
 	d.press("4")
 	d.assertShows("Nodes", "client-2")
 	d.press("o")
@@ -109,7 +109,7 @@ func TestActionsNeedTheSelectedObject(t *testing.T) {
 	d.setState(s)
 	d.assertShows("client-2/web-3 is no longer listed", "maintenance")
 	d.press("ctrl+d")
-	d.assertShows("client-2/web-3 is no longer listed; nothing was done")
+	d.assertShows("client-2/web-3 is no longer listed. Select another row")
 	if actions := d.feed.ExecutedActions(); len(actions) != 0 {
 		t.Errorf("done: %v", actions)
 	}
@@ -142,12 +142,12 @@ func TestDeregisterRequiresConfirmation(t *testing.T) {
 	d := newDriver(t, tuitest.LiveState(), "services/web")
 	d.press("down")
 	d.press("ctrl+d")
-	d.assertShows("Deregister?", "web-1 of web on client-1 (passing)", "prod / dc1 at 127.0.0.1:8500", "2 left", "ctl services deregister")
+	d.assertShows("Deregister?", "web-1 of web on client-1 (passing)", "prod / dc1 at 127.0.0.1:8500", "2 remaining", "ctl services deregister")
 	d.press("enter")
 	if len(d.feed.ExecutedActions()) != 0 {
 		t.Fatal("enter without a choice confirmed the action")
 	}
-	d.assertShows("Nothing was done")
+	d.assertShows("Canceled.")
 	d.press("space")
 	d.press("space")
 	d.press("ctrl+d")
@@ -156,7 +156,7 @@ func TestDeregisterRequiresConfirmation(t *testing.T) {
 	if len(actions) != 2 || actions[0] != (source.DeregisterService{Node: "client-1", ID: "web-1", Local: true}) || actions[1] != (source.DeregisterService{Node: "server-1", ID: "web-2"}) {
 		t.Errorf("done: %v", actions)
 	}
-	d.assertShows("done: deregister service web-2", "C copies: ctl services deregister")
+	d.assertShows("done: deregister service web-2", "C to copy: ctl services deregister")
 	d.press("C")
 	if d.copied != actions[1].Command() {
 		t.Errorf("copied %q", d.copied)
@@ -193,8 +193,8 @@ func TestReadOnlyStates(t *testing.T) {
 		reason string
 	}{
 		{"the context is read-only", tuitest.ReadOnlyState(), nil, "the context prod is read-only"},
-		{"there is no leader", tuitest.LeaderlessState(), nil, "there is no leader"},
-		{"the agent is lost", tuitest.DisconnectedState(), nil, "the agent cannot be reached"},
+		{"there is no leader", tuitest.LeaderlessState(), nil, "the cluster has no leader"},
+		{"the agent is lost", tuitest.DisconnectedState(), nil, "the agent is unreachable"},
 		{"updates are paused", tuitest.LiveState(), pauseUpdates, "updates are paused"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
@@ -224,9 +224,9 @@ func TestReadOnlyStates(t *testing.T) {
 func TestReadOnlyNoticeClearsOnReconnect(t *testing.T) {
 	d := newDriver(t, tuitest.DisconnectedState(), "services/web")
 	d.press("M")
-	d.assertShows("Nothing can be changed now: the agent cannot be reached")
+	d.assertShows("Changes are disabled: the agent is unreachable")
 	d.setState(tuitest.LiveState())
-	if s := d.screenText(); strings.Contains(s, "cannot be reached") {
+	if s := d.screenText(); strings.Contains(s, "is unreachable") {
 		t.Errorf("the agent is back:\n%s", s)
 	}
 }
@@ -235,13 +235,13 @@ func TestReadOnlyNoticeClearsOnReconnect(t *testing.T) {
 func TestFailoverAgentIsShown(t *testing.T) {
 	s := *tuitest.LiveState()
 	s.Connection.Instead = "10.0.0.9:8500"
-	newDriver(t, &s, "overview").assertShows("10.0.0.9:8500 does not answer: using client-1 at 127.0.0.1:8500")
+	newDriver(t, &s, "overview").assertShows("10.0.0.9:8500 is unreachable: using client-1 at 127.0.0.1:8500")
 }
 
 func TestReconnectSummaryWithOneWrite(t *testing.T) {
 	s := *tuitest.LiveState()
 	s.Connection.Away = &source.OutageSummary{From: tuitest.Now().Add(-time.Minute), To: tuitest.Now(), Writes: 1}
-	newDriver(t, &s, "overview").assertShows("while away for 1 min: 1 write (")
+	newDriver(t, &s, "overview").assertShows("while disconnected for 1 min: 1 write (")
 }
 
 func TestFailedActionShowsReason(t *testing.T) {
@@ -318,7 +318,7 @@ func TestSwitchContext(t *testing.T) {
 	d.press("D")
 	d.press("down")
 	d.press("enter")
-	d.assertShows(" test ", "Now in test")
+	d.assertShows(" test ", "Switched to test")
 	if !closed {
 		t.Error("the old session was not closed")
 	}
@@ -347,7 +347,7 @@ func TestSwitchDatacenter(t *testing.T) {
 	}
 	d.assertShows("prod / dc2")
 	d.press("G")
-	d.assertShows("west-2 is a member of the WAN pool", "Requests use another port than gossip", "copy of access control from dc1: 3 min behind")
+	d.assertShows("west-2 is in the WAN pool", "RPC uses a different port than gossip", "replication of ACLs from dc1: 3 min behind")
 	d.press("enter")
 	if want := (page.Switch{Context: "prod", Datacenter: "dc2"}); got != want {
 		t.Errorf("switched to %+v, want %+v", got, want)
@@ -418,7 +418,7 @@ func TestMouse(t *testing.T) {
 	}
 	line := strings.Split(d.screenText(), "\n")[39]
 	click(strings.Index(line, "help"), 39)
-	d.assertShows("Keys of Services")
+	d.assertShows("Shortcuts: Services")
 }
 
 func TestCommandLine(t *testing.T) {
@@ -440,7 +440,7 @@ func TestCommandLine(t *testing.T) {
 	d.press(":")
 	d.typeText("nonsense")
 	d.press("enter")
-	d.assertShows(`there is no page "nonsense"`)
+	d.assertShows(`unknown page "nonsense"`)
 	d.press(":")
 	d.typeText("q")
 	d.press("enter")
@@ -468,7 +468,7 @@ func TestSave(t *testing.T) {
 		d.press("ctrl+u")
 		d.typeText("out" + c.ext)
 		d.press("enter")
-		d.assertShows("Not saved")
+		d.assertShows("Save failed")
 	}
 }
 
@@ -605,9 +605,9 @@ func TestThemeAdaptsToTerminal(t *testing.T) {
 		t.Error("a terminal with 24-bit colours has a theme with 16")
 	}
 	d.press(":")
-	d.typeText("theme colour-blind")
+	d.typeText("theme colour-blind") // the legacy alias
 	d.press("enter")
-	if d.Model.screen.Theme.Name != "colour-blind" {
+	if d.Model.screen.Theme.Name != "color-blind" {
 		t.Error("the theme did not change")
 	}
 	plain := renderPlainScreen(t)

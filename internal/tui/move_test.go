@@ -67,7 +67,7 @@ func TestRenameAndCopy(t *testing.T) {
 		{"a copy of a key", "kv/greeting", "t", "welcome", []string{"Copy?"}, "welcome=hello", "ctl kv cp greeting welcome"},
 		{"a prefix", "kv/app/", "r", "new/", []string{"app/a -> new/a", "3 keys", "1 key locked by a session"},
 			"new/a=1 -app/a new/b=2 -app/b new/c=3 -app/c", "ctl kv mv -recurse -force app/ new/"},
-		{"prefix with existing keys", "kv/app/", "t", "old/", []string{"1 key with the same value already", "1 key overwritten: old/a"},
+		{"prefix with existing keys", "kv/app/", "t", "old/", []string{"1 key unchanged", "1 key overwritten: old/a"},
 			"*old/a=1 old/c=3", "ctl kv cp -recurse -force app/ old/"},
 		{"a rename onto the same value only deletes", "kv/app/", "r", "old/", nil, "*old/a=1 -app/a -app/b old/c=3 -app/c", "ctl kv mv -recurse -force app/ old/"},
 	} {
@@ -95,10 +95,10 @@ func TestRenameAndCopy(t *testing.T) {
 func TestInvalidNames(t *testing.T) {
 	for _, c := range []struct{ path, to, reason string }{
 		{"kv/greeting", "", "Enter a name"},
-		{"kv/greeting", "greeting", "already its name"},
-		{"kv/greeting", "/x", "does not begin with a slash"},
-		{"kv/app/", "app/old/", "One prefix contains the other"},
-		{"kv/app/", "a", "One prefix contains the other"},
+		{"kv/greeting", "greeting", "Enter a different name"},
+		{"kv/greeting", "/x", "cannot start with a slash"},
+		{"kv/app/", "app/old/", "The prefixes overlap"},
+		{"kv/app/", "a", "The prefixes overlap"},
 	} {
 		d := newDriver(t, tuitest.LiveState(), c.path)
 		d.press("r")
@@ -114,7 +114,7 @@ func TestInvalidNames(t *testing.T) {
 func TestDeleteCountsFirst(t *testing.T) {
 	d := newDriver(t, tuitest.LiveState(), "kv/app/")
 	d.press("ctrl+d")
-	d.assertShows("Delete all keys below?", "app/ (2 keys)", "app/colour, app/limits.json")
+	d.assertShows("Delete prefix?", "app/ (2 keys)", "app/colour, app/limits.json")
 	d.press("y")
 	if actions := d.feed.ExecutedActions(); len(actions) != 1 || actions[0] != (source.DeleteTree{Prefix: "app/", Count: 2}) {
 		t.Errorf("done: %v", actions)
@@ -126,7 +126,7 @@ func TestDeleteCountsFirst(t *testing.T) {
 		d.press("space")
 	}
 	d.press("ctrl+d")
-	d.assertShows("app/ (2 keys)", "greeting", "3 keys in all")
+	d.assertShows("app/ (2 keys)", "greeting", "3 keys in total")
 	d.press("y")
 	if actions := d.feed.ExecutedActions(); len(actions) != 2 || actions[0] != (source.DeleteTree{Prefix: "app/", Count: 2}) || actions[1] != (source.DeleteKey{Key: "greeting", Index: 90}) {
 		t.Errorf("done: %v", actions)
@@ -142,7 +142,7 @@ func TestFetchResultAfterNavigation(t *testing.T) {
 	}}})
 	d.press("3")
 	d.runCmd(late)
-	d.assertShows("was cancelled", "consul")
+	d.assertShows("Action canceled", "consul")
 	if len(d.feed.ExecutedActions()) != 0 {
 		t.Errorf("done: %v", d.feed.ExecutedActions())
 	}
@@ -152,7 +152,7 @@ func TestExportAndImport(t *testing.T) {
 	t.Chdir(t.TempDir())
 	d := newDriver(t, tuitest.LiveState(), "kv/app/")
 	d.press("x")
-	d.assertShows("Export all below app/", "app.json")
+	d.assertShows("Export keys under app/", "app.json")
 	d.press("enter")
 	d.assertShows("2 keys exported to app.json")
 	if st, err := os.Stat("app.json"); err != nil || st.Mode().Perm() != 0o600 {
@@ -160,7 +160,7 @@ func TestExportAndImport(t *testing.T) {
 	}
 	d.press("x")
 	d.press("enter")
-	d.assertShows("Not exported", "file exists")
+	d.assertShows("Export failed", "file exists")
 
 	// Importing the same file again changes nothing.
 	d.press("I")
@@ -173,7 +173,7 @@ func TestExportAndImport(t *testing.T) {
 	}
 	d.press("I")
 	d.replaceInput("more.json")
-	d.assertShows("Import?", "1 new key", "1 key overwritten: greeting", "1 key with the same value already", "ctl kv import @more.json")
+	d.assertShows("Import?", "1 new key", "1 key overwritten: greeting", "1 key unchanged", "ctl kv import @more.json")
 	d.press("y")
 	if got := writtenSteps(t, d); got != "app/new=new ******greeting=x" {
 		t.Errorf("wrote %s", got)
@@ -187,8 +187,8 @@ func TestImportReportsErrors(t *testing.T) {
 		{"no list", `{"key": "a"}`, "a list of"},
 		{"a value that is no base64", "[\n{\"key\": \"a\", \"value\": \"%\"}]", "bad.json: line 2"},
 		{"more behind it", "[{\"key\": \"a\", \"value\": \"\"}]\n[]", "unexpected text after"},
-		{"no key", `[{"value": ""}]`, "entry 1 has no key"},
-		{"a key twice", `[{"key": "a"}, {"key": "a"}]`, "occurs twice"},
+		{"no key", `[{"value": ""}]`, "entry 1: missing key"},
+		{"a key twice", `[{"key": "a"}, {"key": "a"}]`, "duplicate key"},
 		{"nothing", `[]`, "no keys"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
@@ -198,7 +198,7 @@ func TestImportReportsErrors(t *testing.T) {
 			}
 			d.press("I")
 			d.replaceInput("bad.json")
-			d.assertShows(c.reason, "nothing was written")
+			d.assertShows(c.reason, "nothing was imported")
 			if len(d.feed.ExecutedActions()) != 0 {
 				t.Error("written all the same")
 			}
@@ -207,5 +207,5 @@ func TestImportReportsErrors(t *testing.T) {
 	d := newDriver(t, tuitest.LiveState(), "kv")
 	d.press("I")
 	d.replaceInput("none.json")
-	d.assertShows("Not imported", "no such file")
+	d.assertShows("Import failed", "no such file")
 }

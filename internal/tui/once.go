@@ -98,16 +98,16 @@ func newLoadedModel(ctx context.Context, c Config) (*Model, error) {
 			return nil, conn.Problem
 		case conn.Link != source.Connected && conn.Problem != nil && conn.Attempt >= maxAttempts:
 			m.close()
-			return nil, fmt.Errorf("reach the agent at %s: %w", conn.Address, conn.Problem)
+			return nil, fmt.Errorf("cannot reach the agent at %s: %w", conn.Address, conn.Problem)
 		}
 		select {
 		case <-feed.Changed():
 		case <-ctx.Done():
 			m.close()
 			if conn.Problem != nil {
-				return nil, fmt.Errorf("reach the agent at %s: %w", conn.Address, conn.Problem)
+				return nil, fmt.Errorf("cannot reach the agent at %s: %w", conn.Address, conn.Problem)
 			}
-			return nil, fmt.Errorf("the agent at %s did not send all data in time", conn.Address)
+			return nil, fmt.Errorf("timed out loading data from the agent at %s", conn.Address)
 		}
 	}
 }
@@ -123,7 +123,7 @@ func runInitialProbeOrSearch(ctx context.Context, feed source.Feed, e page.Effec
 		select {
 		case <-feed.Changed():
 		case <-ctx.Done():
-			return fmt.Errorf("reach the agent at %s: %w", feed.Current().Connection.Address, ctx.Err())
+			return fmt.Errorf("cannot reach the agent at %s: %w", feed.Current().Connection.Address, ctx.Err())
 		}
 	}
 	if e.SearchText != "" {

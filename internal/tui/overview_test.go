@@ -41,7 +41,7 @@ func TestOverviewListsWorstFirst(t *testing.T) {
 	if !slices.Equal(got, want) {
 		t.Errorf("rows %q, want %q", got, want)
 	}
-	d.assertShows("✗ 2 services fail", "◌ n5 in maintenance")
+	d.assertShows("✗ 2 services down", "◌ n5 in maintenance")
 }
 
 // TestRecoveredCheckStays checks that a flapping check keeps its row and the selection for some seconds.
@@ -56,10 +56,10 @@ func TestRecoveredCheckStays(t *testing.T) {
 	recovered.History = &source.History{Entries: append(slices.Clone(recovered.History.Entries), source.HistoryEntry{At: now, Status: api.Passing})}
 	s.Problems.Rows, s.Problems.Recovered, s.Problems.Version = s.Problems.Rows[1:], []*source.Check{&recovered}, 2
 	d.setState(s)
-	d.assertShows("▸ ✓ web ", "no longer fails")
+	d.assertShows("▸ ✓ web ", "recovered")
 	now = now.Add(source.RecoveredDisplayTime)
 	d.Update(tickMsg{})
-	if text := d.screenText(); strings.Contains(text, "no longer fails") {
+	if text := d.screenText(); strings.Contains(text, "recovered") {
 		t.Errorf("it is still there:\n%s", text)
 	}
 }
@@ -74,7 +74,7 @@ func TestRecentChangesWithFlappingCheck(t *testing.T) {
 	}
 	d := newDriver(t, s, "overview")
 	d.assertShows("member n5 failed", "n4 is critical")
-	if text := d.screenText(); strings.Contains(text, "n4 no longer fails") {
+	if text := d.screenText(); strings.Contains(text, "n4 recovered") {
 		t.Errorf("an earlier change of the flapping check is on the overview:\n%s", text)
 	}
 }

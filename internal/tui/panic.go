@@ -45,14 +45,14 @@ func (f recoveredPanic) writeReportAndError(dir, version string, fallback io.Wri
 // data from the screen.
 func writePanicReport(dir, text string) (string, error) {
 	if dir == "" {
-		return "", fmt.Errorf("there is no directory for reports")
+		return "", fmt.Errorf("no crash report directory is configured")
 	}
 	if err := os.MkdirAll(dir, 0o700); err != nil {
-		return "", fmt.Errorf("create the directory of reports: %w", err)
+		return "", fmt.Errorf("cannot create the crash report directory: %w", err)
 	}
 	file := filepath.Join(dir, "dashboard-fault-"+time.Now().UTC().Format("20060102-150405")+".txt")
 	if err := os.WriteFile(file, []byte(text), 0o600); err != nil {
-		return "", fmt.Errorf("write a report: %w", err)
+		return "", fmt.Errorf("cannot write the crash report: %w", err)
 	}
 	return file, nil
 }

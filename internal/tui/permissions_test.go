@@ -27,7 +27,7 @@ func newDriverWithACLs(t *testing.T, s *source.State, path string, allowed func(
 func TestMissingPermissions(t *testing.T) {
 	for _, c := range []struct{ name, path, key, hint, permission string }{
 		{"a key", "kv/greeting", "ctrl+d", "delete", "key:write greeting"},
-		{"a session", "sessions", "ctrl+d", "end session", "session:write client-1"},
+		{"a session", "sessions", "ctrl+d", "destroy", "session:write client-1"},
 		{"a node", "nodes", "ctrl+d", "deregister", "node:write client-2"},
 		{"the node of a page", "nodes/client-2", "M", "maintenance", "node:write client-2"},
 		{"the instance of a page", "services/web/client-2/web-3", "M", "maintenance", "service:write web"},
@@ -42,11 +42,11 @@ func TestMissingPermissions(t *testing.T) {
 				d := newDriverWithACLs(t, tuitest.ACLEnabledState(), c.path, func(r source.Permission) bool { return allowed || r.String() != c.permission })
 				marked := strings.Contains(d.screenText(), "("+c.hint+")")
 				d.press("?")
-				d.typeText("missing")
-				listed := strings.Contains(d.screenText(), "missing is "+c.permission)
+				d.typeText("requires")
+				listed := strings.Contains(d.screenText(), "requires "+c.permission)
 				d.press("esc")
 				d.press(c.key)
-				denied := strings.Contains(d.screenText(), "Your token may not do this: missing is "+c.permission)
+				denied := strings.Contains(d.screenText(), "Permission denied: your token lacks "+c.permission)
 				if marked == allowed || listed == allowed || denied == allowed || d.modal.isOpen() != allowed {
 					t.Errorf("allowed %t: marked %t, in the help %t, refused %t, question %t\n%s", allowed, marked, listed, denied, d.modal.isOpen(), d.screenText())
 				}

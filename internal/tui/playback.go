@@ -48,7 +48,7 @@ func (c *clusterView) doPlaybackAction(a ui.Action, current page.Page) page.Effe
 	case ui.Pause:
 		switch {
 		case c.historical != nil:
-			return page.Effect{Message: "Earlier states do not change. " + c.Keys.Key(ui.Present) + " returns to now.", Level: ui.Info}
+			return page.Effect{Message: "History is already paused. Press " + c.Keys.Key(ui.Present) + " to go live.", Level: ui.Info}
 		case c.isLive():
 			c.pausedAt = c.Now()
 			return page.Effect{}
@@ -74,14 +74,14 @@ func (c *clusterView) stepPlayback(backward bool) page.Effect {
 		from = c.historical.AsOf
 	}
 	if !backward && c.historical == nil {
-		return page.Effect{Message: "This is the current state.", Level: ui.Info}
+		return page.Effect{Message: "Already showing live data.", Level: ui.Info}
 	}
 	to, ok := c.Session.Feed.StepHistory(from, backward)
 	switch {
 	case ok:
 		return c.showStateAt(to)
 	case backward:
-		return page.Effect{Message: "There are no earlier states.", Level: ui.Info}
+		return page.Effect{Message: "No earlier history.", Level: ui.Info}
 	}
 	return c.resumeLive()
 }
@@ -91,7 +91,7 @@ func (c *clusterView) showStateAt(at time.Time) page.Effect {
 	state := c.Session.Feed.StateAt(at)
 	c.playback = playback{historical: state}
 	if state.AsOf.Sub(at) >= time.Second {
-		return page.Effect{Message: "The earliest recorded state is of " + state.AsOf.Format("15:04:05") + ".", Level: ui.Info}
+		return page.Effect{Message: "History starts at " + state.AsOf.Format("15:04:05") + ".", Level: ui.Info}
 	}
 	return page.Effect{}
 }
@@ -99,7 +99,7 @@ func (c *clusterView) showStateAt(at time.Time) page.Effect {
 // resumeLive shows the current state and resumes updates.
 func (c *clusterView) resumeLive() page.Effect {
 	if c.isLive() {
-		return page.Effect{Message: "This is the current state.", Level: ui.Info}
+		return page.Effect{Message: "Already showing live data.", Level: ui.Info}
 	}
 	c.playback = playback{}
 	return page.Effect{}
@@ -107,9 +107,9 @@ func (c *clusterView) resumeLive() page.Effect {
 
 // promptForTime prompts for the point in time to show.
 func (c *clusterView) promptForTime() page.Effect {
-	prompt := &ui.InputDialog{Question: "Show the state at", Hint: "A time of day such as 14:03 or 14:03:12, or some time ago, such as 5m or 90s", Validate: func(s string) string {
+	prompt := &ui.InputDialog{Question: "View history at", Hint: "A time of day (14:03, 14:03:12) or a duration ago (5m, 90s)", Validate: func(s string) string {
 		if _, err := parseClockOrAgo(s, c.Now()); err != nil {
-			return err.Error() + "; esc cancels."
+			return err.Error() + "."
 		}
 		return ""
 	}}
@@ -151,5 +151,5 @@ func parseClockOrAgo(text string, now time.Time) (time.Time, error) {
 		}
 		return at, nil
 	}
-	return time.Time{}, fmt.Errorf("%q is not a time: use a form such as 14:03, 14:03:12, 5m or 90s", ui.Sanitize(text))
+	return time.Time{}, fmt.Errorf("invalid time %q: use a format such as 14:03, 14:03:12, 5m or 90s", ui.Sanitize(text))
 }

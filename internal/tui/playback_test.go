@@ -43,10 +43,10 @@ func TestHistoricalStates(t *testing.T) {
 	d.feed.History = tuitest.HistoricalStates()
 	d.assertShows("critical", "1 of 4")
 	d.press(">")
-	d.assertShows("This is the current state.")
+	d.assertShows("Already showing live data.")
 	d.press("<")
 	d.press("<")
-	d.assertShows("state of 15:04:26, 5 min ago", "0 returns to now", "last raft: server-2 is the leader")
+	d.assertShows("history at 15:04:26, 5 min ago", "0 go live", "last change: raft server-2 is the leader")
 	if s := d.screenText(); strings.Contains(s, "critical") {
 		t.Errorf("what came later is shown:\n%s", s)
 	}
@@ -55,51 +55,51 @@ func TestHistoricalStates(t *testing.T) {
 	more.Version, more.Services.Version = 2, 2
 	more.Services.Rows = append(more.Services.Rows, &source.Service{Name: "zebra", Counted: true})
 	d.setState(more)
-	if s := d.screenText(); strings.Contains(s, "zebra") || !strings.Contains(s, "state of 15:04:26") {
+	if s := d.screenText(); strings.Contains(s, "zebra") || !strings.Contains(s, "history at 15:04:26") {
 		t.Errorf("the screen changed while an earlier state was shown:\n%s", s)
 	}
 	// Nothing can be changed.
 	d.press("3")
 	d.press("enter")
 	d.press("ctrl+d")
-	d.assertShows("Nothing can be changed now: the screen shows the state of 15:04:26; 0 returns to now.")
+	d.assertShows("Changes are disabled: you are viewing history at 15:04:26; press 0 to go live.")
 	d.press("p")
-	d.assertShows("Earlier states do not change.")
+	d.assertShows("History is already paused.")
 	if a := d.feed.ExecutedActions(); len(a) > 0 || d.modal.isOpen() {
 		t.Errorf("actions while an earlier state was shown: %v", a)
 	}
 	// Pages without recorded data show the current state, with a note.
 	d.press("5")
-	d.assertShows("this page shows now, others the state of 15:04:26", "greeting")
+	d.assertShows("this page is live; others show history at 15:04:26", "greeting")
 	d.press("e")
-	d.assertShows("Nothing can be changed now")
+	d.assertShows("Changes are disabled")
 	d.press("3")
 	d.press("<")
 	d.press("<")
-	d.assertShows("There are no earlier states.")
+	d.assertShows("No earlier history.")
 	for range 3 {
 		d.press(">")
 	}
 	d.assertShows("zebra")
-	if s := d.screenText(); strings.Contains(s, "as of") {
+	if s := d.screenText(); strings.Contains(s, "history at") {
 		t.Errorf("forward does not end at now:\n%s", s)
 	}
 	d.press("b")
 	d.typeText("yesterday")
 	d.press("enter")
-	d.assertShows("is not a time")
+	d.assertShows("invalid time")
 	d.press("ctrl+u")
 	d.typeText("15:04:30")
 	d.press("enter")
-	d.assertShows("state of 15:04:30, 4 min ago")
+	d.assertShows("history at 15:04:30, 4 min ago")
 	d.press("esc")
-	if s := d.screenText(); strings.Contains(s, "as of") {
+	if s := d.screenText(); strings.Contains(s, "history at") {
 		t.Errorf("esc does not return:\n%s", s)
 	}
 	d.press(":")
 	d.typeText("at 6m")
 	d.press("enter")
-	d.assertShows("state of 15:03:26")
+	d.assertShows("history at 15:03:26")
 	d.press("0")
 	d.assertShows("zebra")
 }
@@ -111,13 +111,13 @@ func TestEventSelectsTime(t *testing.T) {
 	d.press("G")
 	d.typeText("kk")
 	d.press("b")
-	d.assertShows("state of 15:06:56", "this page shows now", "faint after 15:06:56", "web answers on client-2")
+	d.assertShows("history at 15:06:56", "this page is live", "dimmed after 15:06:56", "web answers on client-2")
 	d.press("2")
-	d.assertShows("state of 15:06:56", "failed")
+	d.assertShows("history at 15:06:56", "failed")
 	d.press("6")
 	d.press("0")
 	d.press("<")
-	d.assertShows("state of 15:06:26")
+	d.assertShows("history at 15:06:26")
 	p, ok := d.history.current.page.(page.TimeSelector)
 	if !ok {
 		t.Fatal("the page events does not implement Timed")
@@ -224,7 +224,7 @@ func TestHistoricalStatesInLineMode(t *testing.T) {
 	if err := RunLineMode(t.Context(), c, Streams{In: strings.NewReader(in), Out: &out}); err != nil {
 		t.Fatal(err)
 	}
-	for _, want := range []string{"State of 15:06:26, 3 min ago.", "State of 15:04:26, 5 min ago.", "Nothing can be changed: the screen shows the state of 15:04:26", `"soon" is not a time`, "State of 15:05:26, 4 min ago."} {
+	for _, want := range []string{"History at 15:06:26, 3 min ago.", "History at 15:04:26, 5 min ago.", "Changes are disabled: you are viewing history at 15:04:26", `invalid time "soon"`, "History at 15:05:26, 4 min ago."} {
 		if !strings.Contains(out.String(), want) {
 			t.Errorf("%q is not said:\n%s", want, out.String())
 		}

@@ -76,11 +76,11 @@ func (f savedFilters) resolve(text string) (filter string, ok bool) {
 func (f savedFilters) applyToGrid(g ui.Grid, text string) page.Effect {
 	filter, ok := f.resolve(text)
 	if !ok {
-		available := "there are none in dashboard.json"
+		available := "none are defined in dashboard.json"
 		if names := f.nameCompletions("", ""); len(names) > 0 {
-			available = "there are " + strings.Join(names, ", ")
+			available = "use " + strings.Join(names, ", ")
 		}
-		return page.Effect{Message: "There is no saved filter " + ui.Sanitize(text) + ": " + available, Level: ui.Warning}
+		return page.Effect{Message: "Unknown saved filter " + ui.Sanitize(text) + ": " + available, Level: ui.Warning}
 	}
 	g.SetFilter(filter)
 	g.EnsureSelection()

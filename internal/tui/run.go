@@ -15,7 +15,7 @@ import (
 
 // ErrPanic is returned by Run after a panic of the dashboard. The terminal has been restored and a
 // report written.
-var ErrPanic = errors.New("the dashboard has crashed")
+var ErrPanic = errors.New("the dashboard crashed")
 
 // Terminal is the terminal that Run uses.
 type Terminal struct {
@@ -28,7 +28,7 @@ type Terminal struct {
 type SignalError struct{ os.Signal }
 
 // Error implements error.
-func (s SignalError) Error() string { return "ended by signal: " + s.String() }
+func (s SignalError) Error() string { return "terminated by signal: " + s.String() }
 
 // restoreTimeout is the maximum time for sending the last output. If the terminal does not read it,
 // only its settings are restored.
@@ -56,7 +56,7 @@ func Run(ctx context.Context, c Config, t Terminal) error {
 	if t.In == nil {
 		in, out, err := tea.OpenTTY()
 		if err != nil {
-			return fmt.Errorf("open the terminal to read keys from: %w", err)
+			return fmt.Errorf("cannot open the terminal for input: %w", err)
 		}
 		defer in.Close()
 		defer out.Close()
@@ -160,5 +160,5 @@ func translateRunError(ctx context.Context, err error) error {
 	case err == nil, errors.Is(err, tea.ErrInterrupted), errors.Is(err, tea.ErrProgramKilled) && ctx.Err() != nil:
 		return nil
 	}
-	return fmt.Errorf("run the dashboard: %w", err)
+	return fmt.Errorf("cannot run the dashboard: %w", err)
 }

@@ -17,7 +17,7 @@ func TestSavedFilters(t *testing.T) {
 		{"completed", []string{"/", "@b", "tab", "enter"}, "health:crit", "web"},
 		{"as a command", []string{":", "filter @bad", "enter"}, "health:crit", "web"},
 		{"as a completed command", []string{":", "filter @", "tab", "enter"}, "health:crit", "web"},
-		{"unknown name keeps the filter", []string{"/", "cache", "enter", "/", "ctrl+u", "@nope", "enter"}, "cache", "There is no saved filter @nope: there are @bad"},
+		{"unknown name keeps the filter", []string{"/", "cache", "enter", "/", "ctrl+u", "@nope", "enter"}, "cache", "Unknown saved filter @nope: use @bad"},
 		{"incomplete name keeps the filter", []string{"/", "@ba"}, "", "web"},
 		{"esc restores the filter", []string{"/", "cache", "enter", "/", "ctrl+u", "@bad", "esc"}, "cache", "cache"},
 	} {
@@ -41,5 +41,5 @@ func TestSavedFilters(t *testing.T) {
 	d.press("/")
 	d.typeText("@bad")
 	d.press("enter")
-	d.assertShows("there are none in dashboard.json")
+	d.assertShows("none are defined in dashboard.json")
 }

@@ -55,7 +55,7 @@ func (s *searchDialog) Open(env func() *page.Env, recent []*pages.Result) page.E
 	*s = searchDialog{env: env, recent: recent[:min(maxRecentItems, len(recent))], found: &search.ServerResults{}, seenVersions: searchedSectionVersions(env().State)}
 	s.picker = ui.NewPicker(ui.Picker{
 		Heading:   "Search everywhere",
-		EmptyText: "Nothing matches.",
+		EmptyText: "No matches.",
 		Footer:    searchDialogFooter,
 		Find:      s.searchAndStoreResults,
 	}, "")
@@ -74,7 +74,7 @@ func (s *searchDialog) searchAndStoreResults(text string) []*ui.Item {
 	if s.picker != nil {
 		s.picker.Status = ""
 		if total > len(all) {
-			s.picker.Status = "the best " + strconv.Itoa(len(all)) + " of " + strconv.Itoa(total)
+			s.picker.Status = "top " + strconv.Itoa(len(all)) + " of " + strconv.Itoa(total)
 		}
 	}
 	s.results = all
@@ -159,4 +159,4 @@ func (s *searchDialog) HandleResult(msg searchResultMsg) {
 	}
 }
 
-const searchDialogFooter = "type any name; enter opens, esc closes"
+const searchDialogFooter = "type a name, enter to open, esc to close"

@@ -132,7 +132,7 @@ func TestContextsAreSurveyedWhileVisible(t *testing.T) {
 		}
 		loop(2 * time.Second)
 		text := strings.Join(StripStyles(strings.Split(m.View().Content, "\n")), "\n")
-		for _, want := range []string{"answers in 3", "does not answer", "4/5", "denied"} {
+		for _, want := range []string{"up, 3", "unreachable", "4/5", "denied"} {
 			if !strings.Contains(text, want) {
 				t.Errorf("%q is not on the screen:\n%s", want, text)
 			}
@@ -172,7 +172,7 @@ func TestFromAFailingCheckToItsContext(t *testing.T) {
 	}
 	d.Model.surveyContextsIfShown(t.Context())
 	d.press("d")
-	d.assertShows("Failing checks of all", "web answers", "Serf Health Status", "disk has room")
+	d.assertShows("All failing checks", "web answers", "Serf Health Status", "disk has room")
 	d.press("j")
 	d.press("enter")
 	if want := (page.Switch{Context: "test", Path: "nodes/t1"}); to != want {

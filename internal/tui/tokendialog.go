@@ -11,10 +11,10 @@ import (
 // promptForToken returns an effect that prompts for a token's secret and reconnects to the same datacenter with it.
 // reason explains the prompt, or is "".
 func promptForToken(env *page.Env, datacenter, reason string) page.Effect {
-	prompt := &ui.InputDialog{Question: "Token for " + env.Cluster, Hint: strings.TrimSpace(reason + " The token is used until the dashboard ends, and is not stored."),
+	prompt := &ui.InputDialog{Question: "Token for " + env.Cluster, Hint: strings.TrimSpace(reason + " Enter the SecretID. It is used until you quit and is never saved."),
 		Validate: func(text string) string {
 			if strings.TrimSpace(text) == "" {
-				return "Enter the secret of a token, or press esc to continue without one."
+				return "Enter a SecretID, or press esc to continue without one."
 			}
 			return ""
 		}}
@@ -22,7 +22,7 @@ func promptForToken(env *page.Env, datacenter, reason string) page.Effect {
 	key := env.Keys.Key(ui.Token)
 	return page.Effect{Dialog: prompt, Then: func(a ui.DialogResult) page.Effect {
 		if !a.OK {
-			return page.Message(ui.Info, key+" asks for a token again.")
+			return page.Message(ui.Info, "Press "+key+" to enter a token later.")
 		}
 		return page.Effect{Switch: &page.Switch{Datacenter: datacenter, Token: strings.TrimSpace(a.Text)}}
 	}}
@@ -37,7 +37,7 @@ func tokenPromptReason(c *source.Connection) string {
 	case p.Token == "":
 		return "The agent requires a token."
 	case p.Token == page.EnteredToken && p.Rule == "":
-		return "The agent refuses this token: " + p.Text + "."
+		return "The agent rejected this token: " + p.Text + "."
 	}
 	return ""
 }

@@ -107,7 +107,7 @@ func (c *Client) CheckPermissions(ctx context.Context, perms []source.Permission
 		return nil, err
 	}
 	if err := json.Unmarshal([]byte(text), &all); err != nil || len(all) != len(perms) {
-		return nil, &source.Problem{Kind: source.Other, Text: "the agent's answer about the rights of the token is not valid", At: c.Now()}
+		return nil, &source.Problem{Kind: source.Other, Text: "invalid response to the token permissions check", At: c.Now()}
 	}
 	allowed := make([]bool, len(all))
 	for i, q := range all {

@@ -27,19 +27,19 @@ func ExecuteAction(ctx context.Context, c *Client, agent source.Agent, nodeClien
 		return "service " + a.ID + " on " + a.Node + " is " + describeMaintenance(a.Enable, a.Reason) + note, err
 	case source.DeregisterService:
 		if a.Local {
-			return sendPut(ctx, c, "/v1/agent/service/deregister/"+url.PathEscape(a.ID), nil, "service "+a.ID+" is deregistered")
+			return sendPut(ctx, c, "/v1/agent/service/deregister/"+url.PathEscape(a.ID), nil, "service "+a.ID+" deregistered")
 		}
-		return deregisterFromCatalog(ctx, c, map[string]string{"Node": a.Node, "ServiceID": a.ID}, "service "+a.ID+" of "+a.Node+" is deregistered")
+		return deregisterFromCatalog(ctx, c, map[string]string{"Node": a.Node, "ServiceID": a.ID}, "service "+a.ID+" on "+a.Node+" deregistered")
 	case source.DeregisterNode:
-		return deregisterFromCatalog(ctx, c, map[string]string{"Node": a.Node}, "node "+a.Node+" is deregistered")
+		return deregisterFromCatalog(ctx, c, map[string]string{"Node": a.Node}, "node "+a.Node+" deregistered")
 	case source.PutKey:
 		q := casParams(a.Unconditional, a.Index)
 		if a.Flags != 0 {
 			q.Set("flags", strconv.FormatUint(a.Flags, 10))
 		}
-		return c.putOrDeleteKey(ctx, http.MethodPut, a.Key, q, a.Value, "key "+a.Key+" is written")
+		return c.putOrDeleteKey(ctx, http.MethodPut, a.Key, q, a.Value, "key "+a.Key+" saved")
 	case source.DeleteKey:
-		return c.putOrDeleteKey(ctx, http.MethodDelete, a.Key, casParams(a.Unconditional, a.Index), nil, "key "+a.Key+" is deleted")
+		return c.putOrDeleteKey(ctx, http.MethodDelete, a.Key, casParams(a.Unconditional, a.Index), nil, "key "+a.Key+" deleted")
 	case source.DeleteTree:
 		return c.deleteTreeIfCountMatches(ctx, a)
 	case source.WriteKeys:
@@ -49,7 +49,7 @@ func ExecuteAction(ctx context.Context, c *Client, agent source.Agent, nodeClien
 		if a.Prune {
 			q.Set("prune", "1")
 		}
-		return sendPut(ctx, c, "/v1/agent/force-leave/"+url.PathEscape(a.Member), q, "member "+a.Member+" is marked as left")
+		return sendPut(ctx, c, "/v1/agent/force-leave/"+url.PathEscape(a.Member), q, "member "+a.Member+" marked as left")
 	case source.Join:
 		q := url.Values{}
 		if a.WAN {
@@ -62,16 +62,16 @@ func ExecuteAction(ctx context.Context, c *Client, agent source.Agent, nodeClien
 			q.Set("id", a.ID)
 		}
 		_, err := c.requestText(ctx, http.MethodPost, "/v1/operator/raft/transfer-leader", q, nil)
-		return "leadership is transferred to " + cmp.Or(a.Name, a.ID, "another server"), err
+		return "leadership transferred to " + cmp.Or(a.Name, a.ID, "another server"), err
 	case source.RemovePeer:
 		_, err := c.requestText(ctx, http.MethodDelete, "/v1/operator/raft/peer", url.Values{"id": {a.ID}}, nil)
-		return "server " + cmp.Or(a.Name, a.ID) + " is removed from Raft", err
+		return "server " + cmp.Or(a.Name, a.ID) + " removed from Raft", err
 	case source.DestroySession:
-		return sendPut(ctx, c, "/v1/session/destroy/"+url.PathEscape(a.ID), nil, "session "+a.ID+" has ended")
+		return sendPut(ctx, c, "/v1/session/destroy/"+url.PathEscape(a.ID), nil, "session "+a.ID+" destroyed")
 	case source.ReleaseLock:
 		return c.releaseLock(ctx, a)
 	default:
-		return "", &source.Problem{Kind: source.Rejected, Text: fmt.Sprintf("a %T is not a supported action", a), At: c.Now()}
+		return "", &source.Problem{Kind: source.Rejected, Text: fmt.Sprintf("unsupported action %T", a), At: c.Now()}
 	}
 }
 
@@ -122,8 +122,8 @@ func (c *Client) putOrDeleteKey(ctx context.Context, method, key string, q url.V
 		return successText, nil
 	}
 	conflict := &source.Conflict{Key: source.Key{Key: key}, Problem: &source.Problem{
-		Kind: source.Conflicted, Text: fmt.Sprintf("key %s has changed since it was read", key),
-		Hint: "check the current value, then decide", At: c.Now(),
+		Kind: source.Conflicted, Text: fmt.Sprintf("key %s was modified since it was read", key),
+		Hint: "review the current value and try again", At: c.Now(),
 	}}
 	var current []*KVEntry
 	if _, err := c.Get(ctx, KeyPath(key), nil, &current); err != nil && source.KindOf(err) != source.Missing {

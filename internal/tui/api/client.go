@@ -97,15 +97,15 @@ func (c *Client) send(ctx context.Context, method, path string, query url.Values
 }
 
 func (c *Client) problemFromTransportError(err error, requestSent bool) *source.Problem {
-	p := &source.Problem{Kind: source.Unreachable, At: c.Now(), Hint: "is the agent running? `ctl doctor` finds the reason"}
+	p := &source.Problem{Kind: source.Unreachable, At: c.Now(), Hint: "check that the agent is running, or run `ctl doctor`"}
 	if ue, ok := errors.AsType[*url.Error](err); ok {
 		err = ue.Err // without the method and URL, which are known
 	}
-	p.Text = fmt.Sprintf("the agent at %s does not answer: %v", c.Endpoint.Name, err)
+	p.Text = fmt.Sprintf("the agent at %s is unreachable: %v", c.Endpoint.Name, err)
 	if requestSent {
 		p.Kind = source.Unknown
-		p.Text = "the request was sent, but there was no response: " + err.Error()
-		p.Hint = "check whether it was applied before repeating it"
+		p.Text = "the request was sent, but no response was received: " + err.Error()
+		p.Hint = "check whether the change was applied before you retry"
 	}
 	return p
 }
@@ -119,16 +119,16 @@ func (c *Client) problemFromResponse(status int, header http.Header, text string
 	}
 	switch kind := failure.KindOfResponse(status, header.Get, text); kind {
 	case failure.OutcomeUnknown:
-		p.Kind, p.Hint = source.Unknown, "check whether it was applied before repeating it"
+		p.Kind, p.Hint = source.Unknown, "check whether the change was applied before you retry"
 	case failure.PermissionDenied:
 		p = c.DeniedError(p.Text)
 		p.HTTP = status
 	case failure.NotFound:
 		p.Kind = source.Missing
 	case failure.NoServer:
-		p.Kind, p.Hint = source.NoLeader, "`ctl members` shows the servers that the agent knows"
+		p.Kind, p.Hint = source.NoLeader, "run `ctl members` to see which servers the agent knows about"
 	case failure.NoLeader:
-		p.Kind, p.Hint = source.NoLeader, "`ctl operator raft list-peers -stale` shows the servers"
+		p.Kind, p.Hint = source.NoLeader, "run `ctl operator raft list-peers -stale` to list the servers"
 	default:
 		if kind == failure.RateLimited || status >= 500 {
 			p.Kind = source.Other

@@ -21,19 +21,19 @@ const dnsTimeout = 3 * time.Second
 func QueryDNS(ctx context.Context, q source.DNSQuestion, st *source.State, now func() time.Time) (source.DNSResponse, error) {
 	q.Server = cmp.Or(q.Server, st.Connection.Agent.DNS)
 	if q.Server == "" {
-		return source.DNSResponse{Question: q}, &source.Problem{Kind: source.Rejected, Text: "the agent does not report the address of its DNS server", Hint: "name a server, host:port", At: now()}
+		return source.DNSResponse{Question: q}, &source.Problem{Kind: source.Rejected, Text: "the agent did not report its DNS address", Hint: "specify a server as @host:port", At: now()}
 	}
 	if _, _, err := net.SplitHostPort(q.Server); err != nil {
 		q.Server = net.JoinHostPort(q.Server, "53")
 	}
 	if _, ok := dns.IsDomainName(q.Name); !ok || q.Name == "" {
-		return source.DNSResponse{Question: q}, &source.Problem{Kind: source.Rejected, Text: fmt.Sprintf("%q is not a valid name in DNS", q.Name), At: now()}
+		return source.DNSResponse{Question: q}, &source.Problem{Kind: source.Rejected, Text: fmt.Sprintf("%q is not a valid DNS name", q.Name), At: now()}
 	}
 	types := []uint16{dns.TypeSRV, dns.TypeA, dns.TypeAAAA}
 	if q.Type != "" {
 		t, ok := dns.StringToType[strings.ToUpper(q.Type)]
 		if !ok {
-			return source.DNSResponse{Question: q}, &source.Problem{Kind: source.Rejected, Text: fmt.Sprintf("%q is not a record type", q.Type), Hint: "use one such as A, AAAA, SRV, TXT or ANY", At: now()}
+			return source.DNSResponse{Question: q}, &source.Problem{Kind: source.Rejected, Text: fmt.Sprintf("unknown record type %q", q.Type), Hint: "use a type such as A, AAAA, SRV, TXT or ANY", At: now()}
 		}
 		types = []uint16{t}
 	}
@@ -62,7 +62,7 @@ func exchangeDNS(ctx context.Context, q source.DNSQuestion, recordType uint16, s
 	}
 	a.Took = now().Sub(start)
 	if err != nil {
-		return a, &source.Problem{Kind: source.Unreachable, Text: fmt.Sprintf("the name server at %s does not answer: %v", q.Server, err), Hint: "is ports.dns on, and UDP let through?", At: now()}
+		return a, &source.Problem{Kind: source.Unreachable, Text: fmt.Sprintf("no response from the DNS server at %s: %v", q.Server, err), Hint: "check that ports.dns is enabled and UDP traffic is allowed", At: now()}
 	}
 	a.Code, a.Size = dns.RcodeToString[in.Rcode], in.Len()
 	a.Answers, a.Extra, a.Authority = convertDNSRecords(in.Answer, st), convertDNSRecords(in.Extra, st), convertDNSRecords(in.Ns, st)

@@ -39,8 +39,8 @@ func (c *Client) listKeyNames(ctx context.Context, r source.KeyRange) ([]source.
 		return nil, err
 	}
 	if n := len(names); r.Limit > 0 && n > r.Limit {
-		return nil, &source.Problem{Kind: source.Rejected, Text: fmt.Sprintf("%d keys begin with %q, more than the limit of %d", n, r.Key, r.Limit),
-			Hint: "ctl kv cp, mv and export have no limit and show their progress", At: c.Now()}
+		return nil, &source.Problem{Kind: source.Rejected, Text: fmt.Sprintf("%d keys have the prefix %q, more than the limit of %d", n, r.Key, r.Limit),
+			Hint: "use `ctl kv cp`, `ctl kv mv` or `ctl kv export` instead", At: c.Now()}
 	}
 	out := make([]source.Key, len(names))
 	for i, n := range names {
@@ -78,7 +78,7 @@ func (c *Client) applyKeyStep(ctx context.Context, s source.KeyStep) error {
 
 // withCompletedSteps adds the number of completed steps to an error.
 func withCompletedSteps(err error, done, total int) error {
-	suffix := fmt.Sprintf(" (%d of %d keys were completed; repeat the action to continue)", done, total)
+	suffix := fmt.Sprintf(" (%d of %d keys done; repeat the action to continue)", done, total)
 	switch e := err.(type) { //nolint:errorlint // these are putOrDeleteKey's own, not wrapped
 	case *source.Conflict:
 		p := *e.Problem
@@ -96,20 +96,20 @@ func withCompletedSteps(err error, done, total int) error {
 // confirmed.
 func (c *Client) deleteTreeIfCountMatches(ctx context.Context, a source.DeleteTree) (string, error) {
 	if a.Prefix == "" {
-		return "", &source.Problem{Kind: source.Rejected, Text: "an empty prefix selects all keys", Hint: "to delete all keys, use `ctl kv delete -recurse`", At: c.Now()}
+		return "", &source.Problem{Kind: source.Rejected, Text: "cannot delete an empty prefix: it matches all keys", Hint: "to delete all keys, use `ctl kv delete -recurse`", At: c.Now()}
 	}
 	if a.Count == 0 {
-		return c.putOrDeleteKey(ctx, http.MethodDelete, a.Prefix, url.Values{"recurse": {""}}, nil, "every key below "+a.Prefix+" is deleted")
+		return c.putOrDeleteKey(ctx, http.MethodDelete, a.Prefix, url.Values{"recurse": {""}}, nil, "all keys under "+a.Prefix+" deleted")
 	}
 	current, err := c.listKeyNames(ctx, source.KeyRange{Key: a.Prefix})
 	if err != nil {
 		return "", err
 	}
 	if len(current) != a.Count {
-		return "", &source.Problem{Kind: source.Conflicted, Text: fmt.Sprintf("the number of keys has changed from %s below %s to %s; nothing was deleted", formatKeyCount(a.Count), a.Prefix, formatKeyCount(len(current))),
-			Hint: "repeat the action to confirm the new number", At: c.Now()}
+		return "", &source.Problem{Kind: source.Conflicted, Text: fmt.Sprintf("expected %s under %s but found %s; nothing was deleted", formatKeyCount(a.Count), a.Prefix, formatKeyCount(len(current))),
+			Hint: "repeat the action to confirm the new count", At: c.Now()}
 	}
-	return c.putOrDeleteKey(ctx, http.MethodDelete, a.Prefix, url.Values{"recurse": {""}}, nil, fmt.Sprintf("%s below %s deleted", formatKeyCount(a.Count), a.Prefix))
+	return c.putOrDeleteKey(ctx, http.MethodDelete, a.Prefix, url.Values{"recurse": {""}}, nil, fmt.Sprintf("%s under %s deleted", formatKeyCount(a.Count), a.Prefix))
 }
 
 func formatKeyCount(n int) string {

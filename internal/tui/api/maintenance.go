@@ -57,7 +57,7 @@ func (c *Client) setMaintenance(ctx context.Context, agent source.Agent, nodeCli
 	if unreachable != nil {
 		return "", &source.Problem{
 			Kind: source.Rejected, At: c.Now(),
-			Text: fmt.Sprintf("%s has no remote_acts, and its agent cannot be asked directly: %v", node, unreachable),
+			Text: fmt.Sprintf("remote_operations is not enabled on %s, and its agent cannot be reached directly: %v", node, unreachable),
 			Hint: "run `ctl maint` on that node",
 		}
 	}
@@ -87,7 +87,7 @@ func (c *Client) removeMaintenanceCheck(ctx context.Context, node, serviceID str
 		check = api.ServiceMaintenanceCheckPrefix + serviceID
 	}
 	_, err = deregisterFromCatalog(ctx, c, map[string]string{"Node": node, "CheckID": check}, "")
-	return "; no agent runs on the node, so the check was removed from the catalog", err
+	return "; the node has no running agent, so the check was removed from the catalog", err
 }
 
 // verifyAgentIdentity returns an error if the agent is not the given node's: several agents may share an address.

@@ -24,9 +24,9 @@ func TestMaintenanceOfRemoteNode(t *testing.T) {
 		err    string
 	}{
 		{"the agent passes it on", 200, "n2", []string{forwarded}, ""},
-		{"without remote_acts", 403, "n2", []string{forwarded, direct}, ""},
+		{"without remote_operations", 403, "n2", []string{forwarded, direct}, ""},
 		{"an agent without this route", 404, "n2", []string{forwarded, direct}, ""},
-		{"the agent at the address of n2 is another one", 403, "n3", []string{forwarded}, "n2 has no remote_acts, and its agent cannot be asked directly: the agent at"},
+		{"the agent at the address of n2 is another one", 403, "n3", []string{forwarded}, "remote_operations is not enabled on n2, and its agent cannot be reached directly: the agent at"},
 		{"the agent of n2 does not run", 409, "n2", []string{forwarded}, "refused by the test"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
@@ -62,7 +62,7 @@ func TestDisableMaintenanceWithoutAgent(t *testing.T) {
 	const (
 		byAgent    = "PUT /v1/ctl/node/n2/maintenance?enable=false "
 		deregister = "PUT /v1/catalog/deregister "
-		removed    = "; no agent runs on the node, so the check was removed from the catalog"
+		removed    = "; the node has no running agent, so the check was removed from the catalog"
 	)
 	node, service := source.MaintainNode{Node: "n2"}, source.MaintainService{Node: "n2", ID: "web"}
 	for _, c := range []struct {

@@ -27,7 +27,7 @@ func (c *Client) releaseLock(ctx context.Context, a source.ReleaseLock) (string,
 		return "", err
 	}
 	if len(current) == 0 || current[0].Session != a.Session {
-		return "", &source.Problem{Kind: source.Conflicted, Text: "the session no longer holds the lock of " + a.Key, At: c.Now()}
+		return "", &source.Problem{Kind: source.Conflicted, Text: "the session no longer holds the lock on " + a.Key, At: c.Now()}
 	}
 	type operation struct {
 		Verb, Key, Session string
@@ -45,9 +45,9 @@ func (c *Client) releaseLock(ctx context.Context, a source.ReleaseLock) (string,
 	if _, err = c.requestText(ctx, http.MethodPut, "/v1/txn", nil, body); err != nil {
 		p := source.AsProblem(err, c.Now())
 		if p.HTTP == http.StatusConflict {
-			p.Kind, p.Text, p.Hint = source.Conflicted, "key "+a.Key+" has changed at the same time", "try again"
+			p.Kind, p.Text, p.Hint = source.Conflicted, "key "+a.Key+" was modified concurrently", "try again"
 		}
 		return "", p
 	}
-	return "key " + a.Key + " is unlocked", nil
+	return "key " + a.Key + " unlocked", nil
 }

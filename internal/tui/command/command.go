@@ -48,11 +48,11 @@ const DefaultTimeout = time.Minute
 func New(c Command, argv []string) (Command, error) {
 	for _, k := range c.Kinds {
 		if !slices.Contains(object.Kinds(), k) {
-			return c, fmt.Errorf("on: there is no kind of object %q: use %s", k, strings.Join(object.Kinds(), ", "))
+			return c, fmt.Errorf("on: unknown object kind %q: use %s", k, strings.Join(object.Kinds(), ", "))
 		}
 	}
 	if len(argv) == 0 || argv[0] == "" {
-		return c, errors.New("run: enter a program and its arguments, as in [\"ping\", \"-c1\", \"{{.Address}}\"]")
+		return c, errors.New("run: specify a command and its arguments, such as [\"ping\", \"-c1\", \"{{.Address}}\"]")
 	}
 	for i, w := range argv {
 		t, err := object.ParseTemplate(w, c.Kinds)
@@ -62,9 +62,10 @@ func New(c Command, argv []string) (Command, error) {
 		switch {
 		case t.IsLiteral():
 		case i == 0:
-			return c, fmt.Errorf("run: %q: the name of the program cannot contain fields", w)
+			return c, fmt.Errorf("run: %q: the executable name cannot contain template fields", w)
 		case i > 1 && isShell(argv[0]) && isInlineScriptFlag(argv[i-1]):
-			return c, fmt.Errorf("run: %q: fields are not allowed in scripts, because names from the cluster would be executed; use variables such as \"$CTL_SELECTED_NODE\", or \"$1\" with the field as the next argument", w)
+			return c, fmt.Errorf("run: %q: template fields are not allowed in shell scripts, to prevent command injection; "+
+				"use a variable such as \"$CTL_SELECTED_NODE\", or pass the field as an argument and use \"$1\"", w)
 		}
 		c.args = append(c.args, t)
 	}
@@ -93,10 +94,10 @@ func (c *Command) expandArgs(o object.Object, commonFields func(string) (string,
 	for _, t := range c.args {
 		w := t.Expand(o, commonFields)
 		if options && t.StartsWithField() && strings.HasPrefix(w, "-") {
-			return nil, fmt.Errorf("%s begins with a dash, so the program would treat it as an option: write \"--\" before %s if the program supports it", strconv.Quote(w), t)
+			return nil, fmt.Errorf("%s starts with a dash and would be parsed as a flag; add \"--\" before %s if the command supports it", strconv.Quote(w), t)
 		}
 		if strings.ContainsRune(w, 0) {
-			return nil, fmt.Errorf("%s contains a zero byte, which is not allowed in arguments", strconv.Quote(w))
+			return nil, fmt.Errorf("argument %s contains a NUL byte", strconv.Quote(w))
 		}
 		options = options && (w != "--" || !t.IsLiteral())
 		out = append(out, w)
@@ -178,7 +179,7 @@ type Prepared struct {
 func Prepare(commands []Command, name string, target Target) (*Prepared, error) {
 	i := slices.IndexFunc(commands, func(c Command) bool { return c.Name == name })
 	if i < 0 {
-		return nil, fmt.Errorf("there is no command %q in dashboard.json", ui.Sanitize(name))
+		return nil, fmt.Errorf("command %q not found in dashboard.json", ui.Sanitize(name))
 	}
 	o := target.Object
 	var kinds []string
@@ -192,22 +193,22 @@ func Prepare(commands []Command, name string, target Target) (*Prepared, error) 
 			continue
 		}
 		if c.Writes && target.ReadOnlyReason != "" {
-			return nil, fmt.Errorf("nothing can be changed now: %s", target.ReadOnlyReason)
+			return nil, fmt.Errorf("changes are disabled: %s", target.ReadOnlyReason)
 		}
 		if len(c.Kinds) == 0 {
 			o = object.Object{}
 		}
 		argv, err := c.expandArgs(o, target.CommonFields)
 		if err != nil {
-			return nil, fmt.Errorf("did not run %s: %w", c.Name, err)
+			return nil, fmt.Errorf("cannot run %s: %w", c.Name, err)
 		}
 		return &Prepared{c, argv, o, append(slices.Clip(target.Environ), o.Environment("CTL_SELECTED_")...)}, nil
 	}
 	what := "nothing is selected"
 	if target.HasSelection {
-		what = "a " + o.Kind + " is selected"
+		what = "the selection is of kind " + o.Kind
 	}
-	return nil, fmt.Errorf("%s is for a %s, and %s", name, strings.Join(kinds, ", a "), what)
+	return nil, fmt.Errorf("%s requires a selected %s, but %s", name, strings.Join(kinds, " or "), what)
 }
 
 // CommandLine returns the command line, quoted for a shell.
@@ -226,7 +227,7 @@ func (p *Prepared) ConfirmDialog(cluster, confirmText string) *ui.ConfirmDialog 
 	if object == "" {
 		object = "(nothing selected)"
 	}
-	effect := "the effects of this configured command are not known"
+	effect := "unknown (custom command)"
 	return &ui.ConfirmDialog{Verb: "Run " + p.Name, Objects: []string{object}, Cluster: cluster, Effects: []string{effect}, Command: p.CommandLine(), Require: confirmText}
 }
 
@@ -252,7 +253,7 @@ func (p *Prepared) Run(ctx context.Context) (output string, err error) {
 	cmd.Stdout, cmd.Stderr = out, out
 	err = cmd.Run()
 	if errors.Is(ctx.Err(), context.DeadlineExceeded) {
-		err = fmt.Errorf("it was stopped after %s", p.Timeout)
+		err = fmt.Errorf("timed out after %s", p.Timeout)
 	}
 	return out.String(), err
 }

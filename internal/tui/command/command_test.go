@@ -16,15 +16,15 @@ func TestInvalidCommandsAreRejected(t *testing.T) {
 		words []string
 		want  string
 	}{
-		{"without a program", nil, nil, "enter a program"},
-		{"program from a field", []string{"node"}, []string{"{{.Node}}"}, "cannot contain fields"},
-		{"a script with a field", []string{"node"}, []string{"/bin/sh", "-c", "ping {{.Node}}"}, "fields are not allowed in scripts"},
-		{"a script with a field on Windows", []string{"node"}, []string{"cmd.exe", "/C", "ping {{.Node}}"}, "fields are not allowed in scripts"},
-		{"a field that is not closed", []string{"node"}, []string{"x", "{{.Node"}, "fields have the form {{.Name}}"},
-		{"an expression", []string{"node"}, []string{"x", "{{printf .Node}}"}, "fields have the form {{.Name}}"},
+		{"without a program", nil, nil, "specify a command"},
+		{"program from a field", []string{"node"}, []string{"{{.Node}}"}, "cannot contain template fields"},
+		{"a script with a field", []string{"node"}, []string{"/bin/sh", "-c", "ping {{.Node}}"}, "fields are not allowed in shell scripts"},
+		{"a script with a field on Windows", []string{"node"}, []string{"cmd.exe", "/C", "ping {{.Node}}"}, "fields are not allowed in shell scripts"},
+		{"a field that is not closed", []string{"node"}, []string{"x", "{{.Node"}, "use the form {{.Name}}"},
+		{"an expression", []string{"node"}, []string{"x", "{{printf .Node}}"}, "use the form {{.Name}}"},
 		{"a field that one of the kinds lacks", []string{"instance", "node"}, []string{"x", "{{.Port}}"}, `node has no field "Port"`},
-		{"a key that is missing", []string{"node"}, []string{"x", "{{.Meta}}"}, "the field needs a key: {{.Meta.KEY}}"},
-		{"key for a field without keys", []string{"node"}, []string{"x", "{{.Node.x}}"}, "{{.Node}} has no keys"},
+		{"a key that is missing", []string{"node"}, []string{"x", "{{.Meta}}"}, "missing key: use {{.Meta.KEY}}"},
+		{"key for a field without keys", []string{"node"}, []string{"x", "{{.Node.x}}"}, "{{.Node}} does not accept a key"},
 		{"field of an object in a command for all pages", nil, []string{"x", "{{.Node}}"}, "use Context, Datacenter, Agent"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
@@ -57,11 +57,11 @@ func TestPrepare(t *testing.T) {
 	}{
 		{"first command supports the object", "a-key", command.Target{Object: key, HasSelection: true}, "echo a-key"},
 		{"second command on the key supports the object", "a-node", command.Target{Object: key, HasSelection: true}, "echo a-key"},
-		{"no command supports the object", "a-node", command.Target{Object: object.Object{Kind: "check"}, HasSelection: true}, "a-node is for a node, a key, and a check is selected"},
-		{"nothing is selected", "a-key", command.Target{}, "a-key is for a key, and nothing is selected"},
+		{"no command supports the object", "a-node", command.Target{Object: object.Object{Kind: "check"}, HasSelection: true}, "a-node requires a selected node or key, but the selection is of kind check"},
+		{"nothing is selected", "a-key", command.Target{}, "a-key requires a selected key, but nothing is selected"},
 		{"command for all objects", "any", command.Target{}, "echo any"},
-		{"read-only", "any", command.Target{ReadOnlyReason: "it is held"}, "nothing can be changed now: it is held"},
-		{"an unknown name", "nope", command.Target{}, `there is no command "nope" in dashboard.json`},
+		{"read-only", "any", command.Target{ReadOnlyReason: "it is held"}, "changes are disabled: it is held"},
+		{"an unknown name", "nope", command.Target{}, `command "nope" not found in dashboard.json`},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			c.at.Environ = slices.Grow([]string{"A=1"}, 8)

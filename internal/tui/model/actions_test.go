@@ -12,7 +12,7 @@ import (
 
 // TestOperatorActionIsListedOnce writes the visible key, whose change is reported before or after the response.
 func TestOperatorActionIsListedOnce(t *testing.T) {
-	const own, other = "ctl key a is written", "a was written, 1 bytes"
+	const own, other = "ctl key a saved", "a was updated (1 bytes)"
 	for _, c := range []struct {
 		name string
 		do   func(m *Model, changed func(), done func(error))
@@ -39,7 +39,7 @@ func TestOperatorActionIsListedOnce(t *testing.T) {
 			c.do(m, func() {
 				index++
 				k.set(source.Key{Key: "a", Found: true, ModifyIndex: index, Value: []byte("x")}, false)
-			}, func(err error) { m.FinishAction(put, "key a is written", err) })
+			}, func(err error) { m.FinishAction(put, "key a saved", err) })
 			var got []string
 			for _, e := range m.recent.rows.View() {
 				got = append(got, fmt.Sprint(e.Object, " ", e.Text))

@@ -165,20 +165,20 @@ func (h *clusterHistory) eventForChange(changeIndex int) source.Event {
 		e.Object = "leader"
 		switch {
 		case c.After != "":
-			e.Severity, e.Text = source.Warn, c.Node+" leads"
+			e.Severity, e.Text = source.Warn, "elected: "+c.Node
 		case !slices.ContainsFunc(h.changes[changeIndex+1:], func(next tuiapi.Change) bool {
 			return next.Kind == tuiapi.LeaderChange && next.After != "" && next.Time.Sub(c.Time) < minLeaderlessDuration
 		}):
-			e.Severity, e.Text = source.Bad, "there is none; it was "+c.Node
+			e.Severity, e.Text = source.Bad, "lost (was "+c.Node+")"
 		}
 	case tuiapi.ConfigurationChange:
 		switch {
 		case c.Before == "":
-			e.Severity, e.Text = source.Good, "was added to the servers"
+			e.Severity, e.Text = source.Good, "was added as a peer"
 		case c.After == "":
-			e.Severity, e.Text = source.Warn, "was removed from the servers"
+			e.Severity, e.Text = source.Warn, "was removed as a peer"
 		default:
-			e.Text = "is a " + c.After + " now"
+			e.Text = "is now a " + c.After
 		}
 	}
 	return e

@@ -289,11 +289,11 @@ func TestEventsFromHistory(t *testing.T) {
 	}
 	want := []string{
 		`2 health bad c1: is critical: 500 full (check "disk")`,
-		`6 health good c1: no longer fails, after 4m0s (check "disk")`,
+		`6 health good c1: recovered after 4m0s (check "disk")`,
 		`7 health warning c1: is in maintenance: new disk`,
 		`8 member bad c1: failed`,
-		`9 raft warning leader: s2 leads`,
-		`10 raft bad leader: there is none; it was s2`,
+		`9 raft warning leader: elected: s2`,
+		`10 raft bad leader: lost (was s2)`,
 	}
 	if d := cmp.Diff(want, got); d != "" {
 		t.Errorf("(-want +got):\n%s", d)

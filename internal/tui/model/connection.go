@@ -69,9 +69,9 @@ func (s *Connection) RecordConnected(address, configuredAddr string, agent sourc
 	s.updateRTTAndSkew(meta)
 	switch {
 	case configuredAddr != "":
-		s.AddEvent(source.EventSource, source.Warn, s.Address, "is used instead of "+configuredAddr)
+		s.AddEvent(source.EventSource, source.Warn, s.Address, "is the fallback for "+configuredAddr)
 	case was == source.Lost:
-		s.AddEvent(source.EventSource, source.Good, s.Address, "responds again")
+		s.AddEvent(source.EventSource, source.Good, s.Address, "is reachable again")
 	}
 	if s.outage != nil {
 		s.outage.summary.To = s.now()
@@ -93,7 +93,7 @@ func (s *Connection) RecordDisconnected(problem *source.Problem, retryAt time.Ti
 	if s.Link == source.Connected {
 		s.Link, s.Since = source.Lost, s.now()
 		s.beginOutage()
-		s.AddEvent(source.EventSource, source.Bad, s.Address, "cannot be reached: "+problem.Text)
+		s.AddEvent(source.EventSource, source.Bad, s.Address, "is unreachable: "+problem.Text)
 	}
 	s.Problem, s.RetryAt, s.RTT = problem, retryAt, 0
 	s.markChanged()
@@ -117,7 +117,7 @@ func (s *Connection) beginOutage() {
 // RecordFailback records that the configured agent responds again and replaces the fallback member.
 func (s *Connection) RecordFailback() {
 	s.beginOutage()
-	s.AddEvent(source.EventSource, source.Good, s.Instead, "responds again")
+	s.AddEvent(source.EventSource, source.Good, s.Instead, "is reachable again")
 	s.markChanged()
 }
 
@@ -139,7 +139,7 @@ func (s *Connection) PublishOutageSummary(final bool) (done bool) {
 	s.Away = &summary
 	s.markChanged()
 	if summary.IsNoteworthy() {
-		s.AddEvent(source.EventSource, source.Info, "while away", summary.Text())
+		s.AddEvent(source.EventSource, source.Info, "while disconnected", summary.Text())
 	}
 	return true
 }

@@ -90,7 +90,7 @@ func (s *keySection) set(k source.Key, stale bool) {
 	case !k.Found:
 		s.AddEvent(source.EventKV, source.Warn, k.Key, "was deleted")
 	default:
-		s.AddEvent(source.EventKV, source.Info, k.Key, fmt.Sprintf("was written, %d bytes", len(k.Value)))
+		s.AddEvent(source.EventKV, source.Info, k.Key, fmt.Sprintf("was updated (%d bytes)", len(k.Value)))
 	}
 }
 

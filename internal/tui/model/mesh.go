@@ -56,7 +56,7 @@ func (s *meshLoader) SetInterest(in source.Interest) {
 func (s *meshLoader) Readers(a *poll.Agent, in source.Interest) map[string]func(context.Context) {
 	all := map[string]func(context.Context){"default of intentions": func(ctx context.Context) { s.pollDefaultIntention(ctx, a) }}
 	if in.Topology != "" {
-		all["calls of "+in.Topology] = func(ctx context.Context) { s.watchTopology(ctx, a, in.Topology) }
+		all["topology of "+in.Topology] = func(ctx context.Context) { s.watchTopology(ctx, a, in.Topology) }
 	}
 	for i, path := range meshListPaths {
 		all[path] = func(ctx context.Context) {

@@ -88,8 +88,8 @@ func (s *nodesSection) annotateAndEmitEvent(old, cur *source.Node, initialLoad b
 	switch {
 	case initialLoad:
 	case old == nil:
-		s.AddEvent(source.EventNode, source.Good, cur.Name, "is new in the catalog")
+		s.AddEvent(source.EventNode, source.Good, cur.Name, "was registered")
 	case cur == nil:
-		s.AddEvent(source.EventNode, source.Warn, old.Name, "has left the catalog")
+		s.AddEvent(source.EventNode, source.Warn, old.Name, "was deregistered")
 	} // problemsSection reports maintenance mode.
 }

@@ -235,12 +235,12 @@ func (s *Raft) set(c source.Cluster, stale bool) {
 	}
 	if !first && c.LeaderAddr != old.LeaderAddr {
 		if c.LeaderAddr == "" {
-			s.AddEvent(source.EventRaft, source.Bad, "leader", "there is none; it was "+cmp.Or(old.LeaderName, old.LeaderAddr))
+			s.AddEvent(source.EventRaft, source.Bad, "leader", "lost (was "+cmp.Or(old.LeaderName, old.LeaderAddr)+")")
 		} else {
 			c.Elections++
-			text := cmp.Or(c.LeaderName, c.LeaderAddr) + " leads"
+			text := "elected: " + cmp.Or(c.LeaderName, c.LeaderAddr)
 			if c.Term > 0 {
-				text += fmt.Sprintf(" in term %d", c.Term)
+				text += fmt.Sprintf(" (term %d)", c.Term)
 			}
 			s.AddEvent(source.EventRaft, source.Warn, "leader", text)
 		}
@@ -300,16 +300,16 @@ func (s *Raft) emitPeerEvents(old, cur []*source.Peer, initialLoad bool) {
 		before := has(old, p.ID)
 		switch {
 		case before == nil:
-			s.AddEvent(source.EventRaft, source.Good, cmp.Or(p.Name, p.ID), "was added to the servers")
+			s.AddEvent(source.EventRaft, source.Good, cmp.Or(p.Name, p.ID), "was added as a peer")
 		case before.Known && p.Known && before.Healthy != p.Healthy && p.Healthy:
 			s.AddEvent(source.EventRaft, source.Good, cmp.Or(p.Name, p.ID), "is healthy")
 		case before.Known && p.Known && before.Healthy != p.Healthy:
-			s.AddEvent(source.EventRaft, source.Bad, cmp.Or(p.Name, p.ID), "is not healthy")
+			s.AddEvent(source.EventRaft, source.Bad, cmp.Or(p.Name, p.ID), "is unhealthy")
 		}
 	}
 	for _, p := range old {
 		if has(cur, p.ID) == nil {
-			s.AddEvent(source.EventRaft, source.Warn, cmp.Or(p.Name, p.ID), "was removed from the servers")
+			s.AddEvent(source.EventRaft, source.Warn, cmp.Or(p.Name, p.ID), "was removed as a peer")
 		}
 	}
 }

@@ -127,11 +127,11 @@ func (s *servicesSection) updateTotalsAndEmitEvent(old, cur *source.Service, ini
 	}
 	switch {
 	case old == nil:
-		s.AddEvent(source.EventService, source.Good, cur.Name, "is new")
+		s.AddEvent(source.EventService, source.Good, cur.Name, "was registered")
 	case cur == nil:
-		s.AddEvent(source.EventService, source.Warn, old.Name, "has no instances any more")
+		s.AddEvent(source.EventService, source.Warn, old.Name, "has no instances left")
 	case old.Instances != cur.Instances && old.Counted:
-		s.AddEvent(source.EventService, source.Info, cur.Name, fmt.Sprintf("has %d instances, had %d", cur.Instances, old.Instances))
+		s.AddEvent(source.EventService, source.Info, cur.Name, fmt.Sprintf("instance count is now %d (was %d)", cur.Instances, old.Instances))
 	}
 }
 

@@ -34,39 +34,39 @@ func Kinds() []string {
 
 // commonFields are available for all objects.
 var commonFields = []Field{
-	{"Context", "name of the context, or empty", false},
-	{"Datacenter", "datacenter of the dashboard", false},
+	{"Context", "context name, if any", false},
+	{"Datacenter", "datacenter shown in the dashboard", false},
 	{"Agent", "address of the connected agent", false},
 }
 
 // FieldsForKind returns the fields of a kind; for "", the fields common to all objects.
 func FieldsForKind(kind string) []Field {
-	tag := Field{"Tag", "value of the tag KEY=value; KEY for a tag without a value", true}
-	meta := Field{"Meta", "value in the metadata", true}
+	tag := Field{"Tag", "value of the tag KEY=value, or KEY if the tag has no value", true}
+	meta := Field{"Meta", "metadata value", true}
 	switch kind {
 	case "service":
-		return []Field{{"Service", "name", false}, {"Health", "worst state of its instances", false}, {"Kind", "kind of a proxy or gateway", false},
-			{"Instances", "number of instances", false}, {"Passing", "number of passing instances", false}, {"Warning", "number of instances with a warning", false}, {"Critical", "number of critical instances", false},
-			{"Tags", "tags, separated by commas", false}, tag}
+		return []Field{{"Service", "name", false}, {"Health", "worst status among its instances", false}, {"Kind", "service kind, for proxies and gateways", false},
+			{"Instances", "number of instances", false}, {"Passing", "number of passing instances", false}, {"Warning", "number of instances in the warning state", false}, {"Critical", "number of critical instances", false},
+			{"Tags", "comma-separated tags", false}, tag}
 	case "instance":
-		return []Field{{"Service", "name of the service", false}, {"ID", "id of the instance", false}, {"Node", "name of its node", false}, {"NodeAddress", "address of its node", false},
-			{"Address", "address of the instance or its node", false}, {"Port", "0 if there is none", false}, {"Health", "worst state of its checks, or maintenance", false},
-			{"Tags", "tags, separated by commas", false}, tag, meta}
+		return []Field{{"Service", "service name", false}, {"ID", "instance ID", false}, {"Node", "node name", false}, {"NodeAddress", "node address", false},
+			{"Address", "instance address, or the node address if unset", false}, {"Port", "port, or 0 if unset", false}, {"Health", "worst check status, or maintenance", false},
+			{"Tags", "comma-separated tags", false}, tag, meta}
 	case "node":
-		return []Field{{"Node", "name", false}, {"ID", "id", false}, {"Address", "address", false}, {"NodeDatacenter", "its datacenter", false},
-			{"Health", "worst state of its checks, or maintenance", false}, {"Services", "number of its instances", false}, {"Reason", "reason for its maintenance mode", false}, meta}
+		return []Field{{"Node", "name", false}, {"ID", "ID", false}, {"Address", "address", false}, {"NodeDatacenter", "datacenter", false},
+			{"Health", "worst check status, or maintenance", false}, {"Services", "number of service instances", false}, {"Reason", "maintenance reason", false}, meta}
 	case "member":
-		return []Field{{"Node", "name", false}, {"ID", "id", false}, {"Address", "address", false}, {"Port", "port for gossip", false}, {"State", "alive, leaving, left or failed", false},
-			{"Type", "server or client", false}, {"Build", "version", false}, {"Protocol", "version of the gossip protocol", false}, {"NodeDatacenter", "its datacenter", false},
-			{"Tag", "value of a tag", true}}
+		return []Field{{"Node", "name", false}, {"ID", "ID", false}, {"Address", "address", false}, {"Port", "gossip port", false}, {"State", "alive, leaving, left or failed", false},
+			{"Type", "server or client", false}, {"Build", "version", false}, {"Protocol", "gossip protocol version", false}, {"NodeDatacenter", "datacenter", false},
+			{"Tag", "tag value", true}}
 	case "check":
-		return []Field{{"Check", "name", false}, {"ID", "id", false}, {"Node", "name of its node", false}, {"Service", "name of its service; empty for a check of the node", false},
-			{"ServiceID", "id of its instance", false}, {"Status", "passing, warning or critical", false}, {"Output", "output", false}, {"Notes", "notes of its definition", false},
-			{"Type", "type, such as http", false}, {"Interval", "interval", false}}
+		return []Field{{"Check", "name", false}, {"ID", "ID", false}, {"Node", "node name", false}, {"Service", "service name; empty for a node check", false},
+			{"ServiceID", "service instance ID", false}, {"Status", "passing, warning or critical", false}, {"Output", "output", false}, {"Notes", "notes from the check definition", false},
+			{"Type", "check type, such as http", false}, {"Interval", "interval", false}}
 	case "key":
-		return []Field{{"Key", "full key; prefixes end with a slash", false}}
+		return []Field{{"Key", "full key name; prefixes end with a slash", false}}
 	case "server":
-		return []Field{{"Node", "name", false}, {"ID", "id", false}, {"Address", "address for Raft", false}, {"Role", "leader, voter or non-voter", false}, {"Version", "version, if known", false}}
+		return []Field{{"Node", "name", false}, {"ID", "ID", false}, {"Address", "Raft address", false}, {"Role", "leader, voter or non-voter", false}, {"Version", "version, if known", false}}
 	}
 	return commonFields
 }
@@ -193,7 +193,7 @@ func ParseTemplate(text string, kinds []string) (Template, error) {
 		inside, more, closed := strings.Cut(after, "}}")
 		name, dotted := strings.CutPrefix(strings.TrimSpace(inside), ".")
 		if !closed || !dotted {
-			return t, fmt.Errorf("%q: fields have the form {{.Name}}", text)
+			return t, fmt.Errorf("%q: invalid template field; use the form {{.Name}}", text)
 		}
 		field, key, _ := strings.Cut(name, ".")
 		if err := validateField(field, key, kinds); err != nil {
@@ -221,9 +221,9 @@ func validateField(field, key string, kinds []string) error {
 			}
 			return fmt.Errorf("%s has no field %q: use %s", cmp.Or(kind, "this template"), field, strings.Join(names, ", "))
 		case all[i].Keyed && key == "":
-			return fmt.Errorf("the field needs a key: {{.%s.KEY}}", field)
+			return fmt.Errorf("missing key: use {{.%s.KEY}}", field)
 		case !all[i].Keyed && key != "":
-			return fmt.Errorf("{{.%s}} has no keys", field)
+			return fmt.Errorf("{{.%s}} does not accept a key", field)
 		}
 		return nil
 	}

@@ -12,15 +12,15 @@ import (
 func TestInvalidTemplatesAreRejected(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct{ text, kinds, want string }{
-		{"{{.Node", "node", "fields have the form"},
-		{"{{Node}}", "node", "fields have the form"},
+		{"{{.Node", "node", "invalid template field"},
+		{"{{Node}}", "node", "invalid template field"},
 		{"{{.}}", "node", `no field ""`},
 		{"{{.Node | printf}}", "node", "has no field"},
 		{"{{.Node}}{{.node}}", "node", `no field "node"`},
 		{"{{.Port}}", "instance node", `node has no field "Port"`},
 		{"{{.Node}}", "", `this template has no field "Node"`},
-		{"{{.Meta.}}", "node", "needs a key"},
-		{"{{.Node.Name}}", "node", "has no keys"},
+		{"{{.Meta.}}", "node", "missing key"},
+		{"{{.Node.Name}}", "node", "does not accept a key"},
 	} {
 		_, err := object.ParseTemplate(c.text, strings.Fields(c.kinds))
 		if err == nil || !strings.Contains(err.Error(), c.want) {

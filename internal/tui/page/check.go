@@ -69,7 +69,7 @@ func AddCheckStatus(env *Env, c *source.Check, d *Details) {
 		state = c.Reason + ", " + state
 	}
 	d.AddStatus(level, state)
-	d.AddFacts("last states", FormatStatusHistory(env, c))
+	d.AddFacts("history", FormatStatusHistory(env, c))
 	if effect := DescribeDNSImpact(env, c); effect != "" {
 		d.AddText(ui.None, effect)
 	}
@@ -129,7 +129,7 @@ func DescribeDNSImpact(env *Env, c *source.Check) string {
 	}
 	if c.ServiceName == "" {
 		if n := FindNode(env.State, c.Node); n != nil && n.Services > 0 {
-			return format.Plural(n.Services, "instance") + " on this node: not in DNS"
+			return format.Plural(n.Services, "instance") + " on this node excluded from DNS"
 		}
 		return ""
 	}
@@ -138,11 +138,11 @@ func DescribeDNSImpact(env *Env, c *source.Check) string {
 	case s == nil || !s.Counted:
 		return ""
 	case s.Instances == 1:
-		return "the only instance of " + s.Name + ": not in DNS"
+		return "excluded from DNS; " + s.Name + " has no other instances"
 	case s.Passing+s.Warning == 0:
-		return "no healthy instance of " + s.Name + " is left: not in DNS"
+		return "excluded from DNS; " + s.Name + " has no healthy instances left"
 	}
-	return "not in DNS; " + strconv.Itoa(s.Passing+s.Warning) + " of " + strconv.Itoa(s.Instances) + " instances of " + s.Name + " are"
+	return "excluded from DNS; " + strconv.Itoa(s.Passing+s.Warning) + " of " + strconv.Itoa(s.Instances) + " " + s.Name + " instances still healthy"
 }
 
 // FindService returns the service with the given name, or nil.
@@ -173,9 +173,9 @@ func DescribeCheckHistory(env *Env, c *source.Check, d *Details) {
 	}
 	all := c.History.Entries
 	if c.History.Flaps == 0 {
-		d.SetTitle("no change of state")
+		d.SetTitle("no status changes")
 	} else {
-		d.SetTitle(format.Plural(c.History.Flaps, "change") + " of state")
+		d.SetTitle(format.Plural(c.History.Flaps, "status change"))
 	}
 	th, end := env.Theme, env.Now
 	for i := len(all) - 1; i >= 0; i-- {

@@ -167,7 +167,7 @@ func (d *Details) truncatedLines(height int) []string {
 	}
 	more := d.env.Theme.Glyphs.Ellipsis + " " + format.Plural(len(d.lines)-height+1, "more line")
 	if key := d.env.Keys.Key(ui.Details); key != "" && d.env.Details == SomeDetails {
-		more += ": " + key + " enlarges this part"
+		more += ": " + key + " to expand"
 	}
 	return append(d.lines[:height-1:height-1], d.env.Theme.Faint.Render(ui.Truncate(more, d.width, "")))
 }

@@ -115,7 +115,7 @@ func OpenAsText(name string, v any, a ui.Action) Effect {
 func formatJSON(v any) string {
 	b, err := iostreams.MarshalJSON(v, "", "  ")
 	if err != nil {
-		return "could not be encoded as JSON: " + err.Error()
+		return "cannot encode as JSON: " + err.Error()
 	}
 	return string(b)
 }
@@ -188,7 +188,7 @@ func ConfirmActions(env *Env, verb string, objects, impact []string, actions ...
 		Dialog: &ui.ConfirmDialog{Verb: verb, Objects: objects, Cluster: env.Cluster, Effects: impact, Command: command, Require: env.ConfirmText},
 		Then: func(a ui.DialogResult) Effect {
 			if !a.OK {
-				return Message(ui.Info, "Nothing was done.")
+				return Message(ui.Info, "Canceled.")
 			}
 			return Effect{Actions: actions}
 		},

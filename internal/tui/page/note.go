@@ -39,16 +39,16 @@ func EmptyNotes(env *Env, st source.Status, subject Subject, g ui.Grid, onlyProb
 	}
 	switch asOf := env.State.AsOf; {
 	case !asOf.IsZero() && g.Total() == 0 && (st.Phase == source.Loading || st.Phase == source.Idle && st.At.IsZero()):
-		return []Note{NewNote(ui.Unknown, "The "+subject.Name+" were not recorded at "+format.Clock(asOf)+"."), NewNote(ui.Faint, "Only data on the screen is recorded. "+env.Keys.Key(ui.Present)+" returns to now.")}
+		return []Note{NewNote(ui.Unknown, "No history of "+subject.Name+" at "+format.Clock(asOf)+"."), NewNote(ui.Faint, "History is recorded only while the data is on screen. Press "+env.Keys.Key(ui.Present)+" to go live.")}
 	case !asOf.IsZero() && g.Total() == 0 && st.Phase == source.Idle:
-		return []Note{NewNote(ui.Info, "There were no "+subject.Name+" when they were last recorded, at "+format.Clock(st.At)+".")}
+		return []Note{NewNote(ui.Info, "No "+subject.Name+" when last recorded at "+format.Clock(st.At)+".")}
 	case g.Total() > 0:
-		out := []Note{NewNote(ui.Info, "No "+subject.Name+" match: "+strconv.Itoa(g.Total())+" are hidden.")}
+		out := []Note{NewNote(ui.Info, "No "+subject.Name+" match ("+strconv.Itoa(g.Total())+" hidden).")}
 		if f := g.Filter(); f != "" {
-			out = append(out, NewNote(ui.Faint, "The filter is “"+f+"”; "+env.Keys.Key(ui.Back)+" clears it."))
+			out = append(out, NewNote(ui.Faint, "Filtered by “"+f+"”. Press "+env.Keys.Key(ui.Back)+" to clear."))
 		}
 		if onlyProblems {
-			out = append(out, NewNote(ui.Faint, "Only problems are shown; "+env.Keys.Key(ui.Problems)+" shows all."))
+			out = append(out, NewNote(ui.Faint, "Showing only problems. Press "+env.Keys.Key(ui.Problems)+" to show all."))
 		}
 		return out
 	case st.Phase == source.Failed && st.Problem != nil:
@@ -56,16 +56,16 @@ func EmptyNotes(env *Env, st source.Status, subject Subject, g ui.Grid, onlyProb
 	case st.Phase == source.Unsupported:
 		return UnsupportedNotes(subject)
 	case st.Phase == source.Ready && st.Gaps != "":
-		return []Note{NewNote(ui.Unknown, "No "+subject.Name+" are visible; "+st.Gaps+".")}
+		return []Note{NewNote(ui.Unknown, "No "+subject.Name+" visible: "+st.Gaps+".")}
 	case st.Phase == source.Ready:
-		return []Note{NewNote(ui.Info, "There are no "+subject.Name+"."), NewNote(ui.Faint, subject.EmptyHint)}
+		return []Note{NewNote(ui.Info, "No "+subject.Name+"."), NewNote(ui.Faint, subject.EmptyHint)}
 	}
 	return LoadingNotes(env, subject)
 }
 
 // UnsupportedNotes returns the note for data that the agent does not have.
 func UnsupportedNotes(subject Subject) []Note {
-	return []Note{NewNote(ui.Unknown, "No "+subject.Name+": not supported by this agent.")}
+	return []Note{NewNote(ui.Unknown, "Cannot load "+subject.Name+": not supported by this agent.")}
 }
 
 // LoadingNotes returns the note for data that is being loaded.
@@ -74,7 +74,7 @@ func LoadingNotes(env *Env, subject Subject) []Note {
 	if conn.Link == source.Connected {
 		return []Note{NewNote(ui.Info, "Loading "+subject.Name+"…")}
 	}
-	out := []Note{NewNote(ui.Info, "Waiting for the agent at "+conn.Address+" to list "+subject.Name+"…")}
+	out := []Note{NewNote(ui.Info, "Waiting for the agent at "+conn.Address+" to load "+subject.Name+"…")}
 	if conn.Problem != nil {
 		out = append(out, NewNote(ui.Warning, conn.Problem.Text))
 		if conn.Problem.Hint != "" {
@@ -93,19 +93,19 @@ func ProblemNotes(env *Env, p *source.Problem, subject Subject) []Note {
 		if rule == "" {
 			rule = subject.permission
 		}
-		out = append(out, NewNote(ui.Critical, "Permission denied to list "+subject.Name+"."))
+		out = append(out, NewNote(ui.Critical, "Permission denied: cannot read "+subject.Name+"."))
 		if rule != "" {
-			out = append(out, NewNote(ui.None, "Missing is "+rule+"."))
+			out = append(out, NewNote(ui.None, "Missing permission: "+rule+"."))
 		}
 		if p.Token != "" {
-			out = append(out, NewNote(ui.None, "The token came from "+p.Token+"."))
+			out = append(out, NewNote(ui.None, "Token source: "+p.Token+"."))
 		} else {
-			out = append(out, NewNote(ui.None, "No token was sent: press "+env.Keys.Key(ui.Token)+", or set CTL_HTTP_TOKEN or --token-file."))
+			out = append(out, NewNote(ui.None, "No token was sent. Press "+env.Keys.Key(ui.Token)+" to enter one, or use CTL_HTTP_TOKEN or --token-file."))
 		}
 	case source.NoLeader:
-		out = append(out, NewNote(ui.Critical, "There is no leader to confirm the list of "+subject.Name+"."))
+		out = append(out, NewNote(ui.Critical, "No cluster leader: cannot load "+subject.Name+"."))
 	default:
-		out = append(out, NewNote(ui.Critical, "Cannot list "+subject.Name+"."))
+		out = append(out, NewNote(ui.Critical, "Cannot load "+subject.Name+"."))
 	}
 	if p.Text != "" {
 		out = append(out, NewNote(ui.Faint, strings.TrimSpace(p.Text)))
@@ -113,7 +113,7 @@ func ProblemNotes(env *Env, p *source.Problem, subject Subject) []Note {
 	if p.Hint != "" {
 		out = append(out, NewNote(ui.None, p.Hint))
 	}
-	return append(out, NewNote(ui.Faint, env.Keys.Key(ui.Retry)+" asks again."))
+	return append(out, NewNote(ui.Faint, "Press "+env.Keys.Key(ui.Retry)+" to retry."))
 }
 
 // StaleNotes returns a note if the rows may be stale, because they could not be refreshed or no leader has confirmed
@@ -121,21 +121,21 @@ func ProblemNotes(env *Env, p *source.Problem, subject Subject) []Note {
 func StaleNotes(env *Env, st source.Status) []Note {
 	switch {
 	case !env.State.AsOf.IsZero() && st.Phase == source.Idle:
-		return []Note{NewNote(ui.Warning, "state of "+format.Clock(st.At)+": not recorded at "+format.Clock(env.State.AsOf))}
+		return []Note{NewNote(ui.Warning, "data from "+format.Clock(st.At)+": no history at "+format.Clock(env.State.AsOf))}
 	case env.State.Connection.Link == source.Lost:
 		return nil // the model reports it for the whole screen
 	case st.Phase == source.Failed && st.Problem != nil:
-		text := "state of " + format.Since(env.Now, st.At) + " ago: " + st.Problem.Text
+		text := "last updated " + format.Since(env.Now, st.At) + " ago: " + st.Problem.Text
 		if st.Problem.Kind == source.Denied && st.Problem.Rule != "" {
 			text += " (" + st.Problem.Rule + ")"
 		}
 		return []Note{NewNote(ui.Critical, text)}
 	case st.Phase == source.Unsupported:
-		return []Note{NewNote(ui.Unknown, "More is not supported by this agent.")}
+		return []Note{NewNote(ui.Unknown, "Some data is not available from this agent.")}
 	case st.Stale:
-		text := "may be outdated: no leader confirms this"
+		text := "may be stale: not confirmed by a leader"
 		if subject := &env.State.Cluster; subject.Elected && env.State.IsLeaderless() {
-			text = "may be outdated: no leader for " + format.Since(env.Now, subject.LeaderSince) // the data may have been stale even then
+			text = "may be stale: no leader for " + format.Since(env.Now, subject.LeaderSince) // the data may have been stale even then
 		}
 		return []Note{NewNote(ui.Warning, text)}
 	case st.Gaps != "":

@@ -220,20 +220,20 @@ type Edit struct {
 type Switch struct{ Context, Datacenter, Path, Token string }
 
 // EnteredToken is the origin of tokens that the operator has entered, for messages.
-const EnteredToken = "your input"
+const EnteredToken = "dashboard prompt"
 
 // Message returns an effect that displays a line.
 func Message(l ui.Level, text string) Effect { return Effect{Message: text, Level: l} }
 
 // ReadOnlyWarning returns the message for an action that is rejected because writes are disabled.
 func ReadOnlyWarning(reason string) Effect {
-	return Message(ui.Warning, "Nothing can be changed now: "+reason+".")
+	return Message(ui.Warning, "Changes are disabled: "+reason+".")
 }
 
 // NoSelectionMessage returns the message for an action without a selected object.
 func NoSelectionMessage(g ui.Grid) Effect {
 	if missing := g.DeletedSelection(); missing != "" {
-		return Message(ui.Warning, ui.Sanitize(missing)+" is no longer listed; nothing was done. Select another object.")
+		return Message(ui.Warning, ui.Sanitize(missing)+" is no longer listed. Select another row.")
 	}
 	return Message(ui.Info, "Nothing is selected.")
 }

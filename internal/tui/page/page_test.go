@@ -33,13 +33,13 @@ func TestOnlyACompleteReadClaimsThatThereIsNothing(t *testing.T) {
 		return source.Status{Phase: source.Failed, Problem: &source.Problem{Kind: kind}}
 	}
 	for want, status := range map[string]source.Status{
-		"There are no things":           {Phase: source.Ready},
-		"No things are visible; ACLs":   {Phase: source.Ready, Gaps: "ACLs"},
-		"Loading things":                {Phase: source.Loading},
-		"No things: not supported":      {Phase: source.Unsupported},
-		"Missing is thing:read":         failed(source.Denied),
-		"There is no leader to confirm": failed(source.NoLeader),
-		"Cannot list things":            failed(source.Unreachable),
+		"No things.":                        {Phase: source.Ready},
+		"No things visible: ACLs":           {Phase: source.Ready, Gaps: "ACLs"},
+		"Loading things":                    {Phase: source.Loading},
+		"Cannot load things: not supported": {Phase: source.Unsupported},
+		"Missing permission: thing:read":    failed(source.Denied),
+		"No cluster leader: cannot load":    failed(source.NoLeader),
+		"Cannot load things.":               failed(source.Unreachable),
 	} {
 		if got := newList().SheetWithStatus(env, status, nil).Note; !strings.Contains(got, want) {
 			t.Errorf("empty list with %+v: got %q, want %q", status, got, want)
@@ -48,7 +48,7 @@ func TestOnlyACompleteReadClaimsThatThereIsNothing(t *testing.T) {
 	filtered := newList("a", "b")
 	filtered.Table.SetFilter("z")
 	got := filtered.SheetWithStatus(env, source.Status{Phase: source.Ready}, nil).Note
-	if !strings.Contains(got, "2 are hidden") {
+	if !strings.Contains(got, "(2 hidden)") {
 		t.Errorf("filtered list: got %q, want the number of hidden rows", got)
 	}
 }

@@ -70,7 +70,7 @@ func serviceHealthNote(s *source.State) (n Note, known bool) {
 	case len(h.Down) == 1:
 		text = h.Down[0] + " has no healthy instance"
 	case len(h.Down) > 1:
-		text = strconv.Itoa(len(h.Down)) + " services fail"
+		text = strconv.Itoa(len(h.Down)) + " services down"
 	case h.Failing == 0 && h.Level() == health.Unknown:
 		text = "health unknown" // the pages show the causes
 	case h.Failing > 0: // a visible failure keeps its warning sign
@@ -101,7 +101,7 @@ func leaderNote(s *source.State, now time.Time) (n Note, known bool) {
 func ServerNote(c *source.Cluster) Note {
 	v := c.Voting
 	if v == nil || v.Voters == 0 {
-		return NewNote(ui.Unknown, "not known")
+		return NewNote(ui.Unknown, "unknown")
 	}
 	l := uiLevelForHealth(v.Level())
 	if l == ui.Passing {

@@ -10,7 +10,7 @@ import (
 func FormatYAML(v any) string {
 	var b strings.Builder
 	if err := iostreams.WriteYAML(&b, v); err != nil {
-		return "could not be encoded as YAML: " + err.Error()
+		return "cannot encode as YAML: " + err.Error()
 	}
 	return b.String()
 }

@@ -51,7 +51,7 @@ type instancePage struct {
 
 func newInstancePage(service, node, id string) *instancePage {
 	p := &instancePage{service: service, node: node, id: id}
-	p.Subject = page.NewSubject("checks of "+id, "An instance without checks counts as passing.", `service:read on "`+service+`"`)
+	p.Subject = page.NewSubject("checks for "+id, "An instance without checks counts as passing.", `service:read on "`+service+`"`)
 	p.Details = page.DescribeCheck
 	p.IsProblem = func(c *source.Check) bool { return c.Status != api.Passing }
 	p.Table = ui.NewTable(checkRowID, checkColumns()...)
@@ -129,8 +129,8 @@ func formatMeta(m map[string]string) string {
 func (p *instancePage) View(env *page.Env, width, height int) []string {
 	st := p.loadStatus(env.State)
 	if p.instance == nil && st.Phase == source.Ready {
-		return format.LimitLines(page.DrawNotes(env.Theme, []page.Note{page.NewNote(ui.Warning, "The instance "+p.id+" of "+p.service+" on "+p.node+" no longer exists."),
-			page.NewNote(ui.Faint, env.Keys.Key(ui.Back)+" goes back; should it be registered again, it shows here.")}, width), height)
+		return format.LimitLines(page.DrawNotes(env.Theme, []page.Note{page.NewNote(ui.Warning, "Instance "+p.id+" of "+p.service+" on "+p.node+" no longer exists."),
+			page.NewNote(ui.Faint, "Press "+env.Keys.Key(ui.Back)+" to go back, or wait for it to be registered again.")}, width), height)
 	}
 	var above []string
 	if height >= 10 && p.instance != nil {
@@ -164,7 +164,7 @@ func (p *instancePage) Do(env *page.Env, a ui.Action) page.Effect {
 	switch a {
 	case ui.Maintain, ui.Delete, ui.CopyCtl:
 		if p.instance == nil {
-			return page.Message(ui.Warning, "The instance no longer exists; nothing was done.")
+			return page.Message(ui.Warning, "The instance no longer exists.")
 		}
 		return doInstanceAction(env, a, []*source.Instance{p.instance}, env.State.Service.Rows, nil)
 	default: // not used
@@ -284,9 +284,9 @@ func (p *checkPage) View(env *page.Env, width, height int) []string {
 	d := page.NewDetails(env, width)
 	switch {
 	case p.notRecorded:
-		d.AddStatus(ui.Unknown, "This check was not recorded at "+format.Clock(env.State.AsOf)+"; this is its later output.")
+		d.AddStatus(ui.Unknown, "No history for this check at "+format.Clock(env.State.AsOf)+". Showing later output.")
 	case p.deleted:
-		d.AddStatus(ui.Warning, "This check no longer exists; this is its last output.")
+		d.AddStatus(ui.Warning, "This check no longer exists. Showing its last output.")
 	}
 	page.AddCheckStatus(env, p.check, d)
 	d.AddFacts(p.factPairs()...)

@@ -68,7 +68,7 @@ func ValidateColumns(list string, columns []Column) error {
 			return nil
 		}
 	}
-	return fmt.Errorf("there is no list %q: use %s", list, strings.Join(ListNames(), ", "))
+	return fmt.Errorf("unknown list %q: use %s", list, strings.Join(ListNames(), ", "))
 }
 
 // ApplyColumns applies the configured columns to a page. They have been validated; columns that only fit another list
@@ -108,7 +108,12 @@ func ApplyColumns(p page.Page, columns map[string][]Column) {
 }
 
 // legacyColumnTitles maps former column titles to the current ones, because configurations may still contain them.
-var legacyColumnTitles = map[string]string{"says": "Reason", "flaps": "Changes"}
+var legacyColumnTitles = map[string]string{
+	"says":       "Reason",
+	"flaps":      "Changes",
+	"last":       "History",
+	"if it goes": "On failure",
+}
 
 // applyColumn applies a column to a list of objects of a kind.
 func applyColumn(table columnEditor, kind string, c Column) error {
@@ -128,20 +133,20 @@ func applyColumn(table columnEditor, kind string, c Column) error {
 	}
 	switch {
 	case strings.TrimSpace(c.Title) == "":
-		return fmt.Errorf("a column needs a title")
+		return fmt.Errorf("column title is required")
 	case c.Width < 0 || c.Width > 500:
-		return fmt.Errorf("column %q: a width is from 1 to 500", c.Title)
+		return fmt.Errorf("column %q: width must be between 1 and 500", c.Title)
 	case c.After != "" && !has(c.After):
-		return fmt.Errorf("column %q: there is no column %q for \"after\": use %s", c.Title, c.After, strings.Join(titles, ", "))
+		return fmt.Errorf("column %q: unknown column %q in \"after\": use %s", c.Title, c.After, strings.Join(titles, ", "))
 	case c.Value == "" && !has(c.Title):
-		return fmt.Errorf("column %q does not exist in the list and has no value: add a value, or use %s", c.Title, strings.Join(titles, ", "))
+		return fmt.Errorf("unknown column %q: set \"value\" to add it, or use %s", c.Title, strings.Join(titles, ", "))
 	case c.Value == "":
 		table.ConfigureColumn(c.Title, c.Width, c.Wide, c.Hide)
 		return nil
 	case c.Hide:
-		return fmt.Errorf("column %q has a value and is hidden: remove one of the two", c.Title)
+		return fmt.Errorf("column %q: \"value\" and \"hide\" are mutually exclusive", c.Title)
 	case has(c.Title):
-		return fmt.Errorf("column %q exists already: use another title", c.Title)
+		return fmt.Errorf("column %q already exists: use another title", c.Title)
 	}
 	t, err := object.ParseTemplate(c.Value, []string{kind})
 	if err != nil {

@@ -35,7 +35,7 @@ func addServiceDetails(env *page.Env, s *source.Service, d *page.Details) {
 	}
 	d.AddFacts("tags", strings.Join(s.Tags, ", "), "kind", s.Kind)
 	if c := s.Worst; c != nil {
-		d.AddFacts("check", page.CheckTarget(c), "last states", page.FormatStatusHistory(env, c))
+		d.AddFacts("check", page.CheckTarget(c), "history", page.FormatStatusHistory(env, c))
 		page.AddCheckOutput(c, d)
 	}
 }
@@ -49,7 +49,7 @@ func formatDNSCoverage(s *source.Service) string {
 	case s.Instances == 1:
 		text = "the only instance is not in DNS"
 	case found == 0:
-		text = "none of " + strconv.Itoa(s.Instances) + " instances is in DNS"
+		text = "none of " + strconv.Itoa(s.Instances) + " instances are in DNS"
 	case found == s.Instances:
 		return "all " + strconv.Itoa(found) + " instances are in DNS"
 	default:
@@ -105,7 +105,7 @@ func addInstanceDetails(env *page.Env, i *source.Instance, d *page.Details) {
 		page.AddCheckLine(env, c, "", d)
 	}
 	if len(i.Checks) == 0 {
-		d.AddStatus(ui.Passing, "no checks: always in DNS")
+		d.AddStatus(ui.Passing, "no health checks: always in DNS")
 	}
 	d.AddFacts("address", i.Endpoint(), "tags", strings.Join(i.Tags, ", "), "meta", formatMeta(i.Meta))
 }
@@ -116,7 +116,7 @@ func addNodeDetails(env *page.Env, n *source.Node, d *page.Details) {
 	case n.Maintenance:
 		d.AddStatus(ui.Maintenance, "in maintenance: "+cmp.Or(n.MaintenanceReason, "no reason given"))
 	case n.Counted && n.Critical+n.Warning == 0:
-		d.AddStatus(ui.Passing, "all "+format.Plural(n.Passing, "check")+" pass")
+		d.AddStatus(ui.Passing, format.Plural(n.Passing, "check")+" passing")
 	}
 	for _, c := range env.State.Problems.Rows {
 		if c.Node == n.Name && c.Status != api.Maintenance {
@@ -185,14 +185,14 @@ func addRaftPeerDetails(env *page.Env, x *source.Peer, d *page.Details) {
 	health := raftPeerHealthCell(x)
 	d.AddStatus(health.Level, object.RaftRole(x)+", "+health.Text)
 	if loss := quorumImpactCell(&env.State.Cluster, x); x.Voter && isRaftPeerHealthy(x) {
-		d.AddStatus(loss.Level, "if this server fails: "+loss.Text)
+		d.AddStatus(loss.Level, "on failure: "+loss.Text)
 	}
 	if x.Known && !x.Ended {
 		contact := ""
 		if x.LastContact > 0 {
 			contact = format.Latency(x.LastContact) + " ago"
 		}
-		d.AddFacts("last contact", contact, "entries behind", strconv.FormatUint(x.Gap, 10), "last entry", formatNonZero(x.Match), "term", formatNonZero(x.LastTerm),
+		d.AddFacts("last contact", contact, "entries behind", strconv.FormatUint(x.Gap, 10), "last index", formatNonZero(x.Match), "term", formatNonZero(x.LastTerm),
 			"stable for", format.Since(env.Now, x.StableSince))
 	}
 	d.AddFacts("address", x.Address, "gossip", x.Serf, "version", x.Version, "id", x.ID)

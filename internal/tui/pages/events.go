@@ -39,19 +39,19 @@ var logLevels = []string{"info", "debug", "trace", "warn", "error", ""}
 
 func newEventsPage() *eventsPage {
 	p := &eventsPage{logLevel: "info"}
-	p.Subject = page.NewSubject("events", "Changes show here as they happen, with the agent's log.", "agent:read, for the log")
+	p.Subject = page.NewSubject("events", "Cluster changes and agent logs appear here as they happen.", "agent:read (for agent logs)")
 	p.Details, p.SideBySideWidth = addTimelineEntryDetails, page.AlwaysBelow
 	p.IsProblem = func(e *timelineEntry) bool { return e.level >= ui.Warning && e.level != ui.Faint }
 	p.Table = ui.NewTable(func(e *timelineEntry) string { return e.id },
 		ui.Column[timelineEntry]{Title: "Time", Cell: func(e *timelineEntry) ui.Cell { return ui.Cell{Text: p.formatTime(e.at), Level: ui.Faint} },
 			Compare: func(a, b *timelineEntry) int { return a.at.Compare(b.at) }},
-		ui.Column[timelineEntry]{Title: "From", Cell: func(e *timelineEntry) ui.Cell {
+		ui.Column[timelineEntry]{Title: "Source", Cell: func(e *timelineEntry) ui.Cell {
 			return ui.Cell{Text: e.kind, Level: p.dimIfAfterPlayback(e, e.level), Glyph: true}
 		}},
 		ui.Column[timelineEntry]{Title: "Object", Max: 36, Drop: 1, Cell: func(e *timelineEntry) ui.Cell {
 			return ui.Cell{Text: e.object, Level: p.dimIfAfterPlayback(e, ui.None)}
 		}},
-		ui.Column[timelineEntry]{Title: "What", Elastic: true, Max: 400, Cell: func(e *timelineEntry) ui.Cell {
+		ui.Column[timelineEntry]{Title: "Message", Elastic: true, Max: 400, Cell: func(e *timelineEntry) ui.Cell {
 			return ui.Cell{Text: e.text, Level: p.dimIfAfterPlayback(e, problemLevelOnly(e.level))}
 		}},
 	)
@@ -218,7 +218,7 @@ func (p *eventsPage) factPairs() []string {
 	}
 	pairs := []string{"log", cmp.Or(p.logLevel, "off"), "following", follow}
 	if !p.asOf.IsZero() {
-		pairs = append(pairs, "faint", "after "+format.Clock(p.asOf))
+		pairs = append(pairs, "dimmed", "after "+format.Clock(p.asOf))
 	}
 	return pairs
 }
@@ -238,7 +238,7 @@ func (p *eventsPage) logErrorNotes(l *source.Log) []page.Note {
 	case l.Phase == source.Failed && l.Problem != nil && p.Table.Total() > 0:
 		return []page.Note{page.NewNote(ui.Warning, "could not read the log: "+l.Problem.Text)}
 	case l.Phase == source.Unsupported:
-		return []page.Note{page.NewNote(ui.Unknown, "the log is not supported by this agent")}
+		return []page.Note{page.NewNote(ui.Unknown, "this agent does not support log streaming")}
 	}
 	return nil
 }
@@ -253,14 +253,14 @@ func (p *eventsPage) Sheet(env *page.Env) page.Sheet {
 
 func (p *eventsPage) Hints(*page.Env) []ui.Hint {
 	return []ui.Hint{{Action: ui.Find, Label: "filter"}, {Action: ui.Problems, Label: "problems"}, {Action: ui.Follow, Label: "follow"},
-		{Action: ui.LogLevel, Label: "log level"}, {Action: ui.Rewind, Label: "show that time"}, {Action: ui.Pause, Label: "pause"}, {Action: ui.Open, Label: "object"}, {Action: ui.Save, Label: "save"}}
+		{Action: ui.LogLevel, Label: "log level"}, {Action: ui.Rewind, Label: "rewind"}, {Action: ui.Pause, Label: "pause"}, {Action: ui.Open, Label: "object"}, {Action: ui.Save, Label: "save"}}
 }
 
 func (p *eventsPage) Do(env *page.Env, a ui.Action) page.Effect {
 	if a == ui.LogLevel {
 		i := slices.Index(logLevels, p.logLevel)
 		p.logLevel = logLevels[(i+1)%len(logLevels)]
-		return page.Message(ui.Info, "The log is shown from "+cmp.Or(p.logLevel, "nothing")+" on.")
+		return page.Message(ui.Info, "Log level: "+cmp.Or(p.logLevel, "off")+".")
 	}
 	if a == ui.Describe || a == ui.ShowJSON || a == ui.ShowYAML {
 		e, ok := p.Table.Selected()

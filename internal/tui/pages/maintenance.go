@@ -20,7 +20,7 @@ func toggleNodeMaintenance(env *page.Env, n *source.Node) page.Effect {
 	case n.Maintenance:
 		return page.Effect{Actions: []source.Action{source.MaintainNode{Node: n.Name}}}
 	case detail.Name != n.Name || detail.Phase != source.Ready:
-		return page.Message(ui.Info, "The services on "+n.Name+" are still being read; press "+env.Keys.Key(ui.Maintain)+" again.")
+		return page.Message(ui.Info, "Services on "+n.Name+" are still loading. Press "+env.Keys.Key(ui.Maintain)+" again.")
 	}
 	action := source.MaintainNode{Node: n.Name, Enable: true}
 	return promptForMaintenance(env, "node "+n.Name, detail.Services, func(reason string) source.Action {
@@ -49,24 +49,24 @@ func toggleInstanceMaintenance(env *page.Env, r *source.Instance) page.Effect {
 // prompts for confirmation.
 func promptForMaintenance(env *page.Env, object string, instances []*source.Instance, newAction func(reason string) source.Action) page.Effect {
 	affected := servicesLosingLastInstance(env.State, instances)
-	effect := "No service would lose its last healthy instance."
+	effect := "No service will lose its last healthy instance."
 	switch {
 	case len(instances) == 0:
-		effect = "There are no services on it."
+		effect = "This node has no services."
 	case len(affected) > 0:
-		effect = "No healthy instance would be left of " + strings.Join(affected, ", ") + "."
+		effect = "No healthy instances will remain for " + strings.Join(affected, ", ") + "."
 	}
 	return page.Effect{
-		Dialog: &ui.InputDialog{Question: "Maintenance of " + object,
-			Hint: effect + " DNS leaves out " + format.Plural(len(instances), "instance") + " until maintenance ends. The reason, for other operators (may be empty):"},
+		Dialog: &ui.InputDialog{Question: "Maintenance mode for " + object,
+			Hint: effect + " DNS will exclude " + format.Plural(len(instances), "instance") + " during maintenance. Reason (optional):"},
 		Then: func(a ui.DialogResult) page.Effect {
 			switch {
 			case !a.OK:
-				return page.Message(ui.Info, "Nothing was done.")
+				return page.Message(ui.Info, "Canceled.")
 			case len(affected) == 0:
 				return page.Effect{Actions: []source.Action{newAction(a.Text)}}
 			}
-			return page.ConfirmActions(env, "Start maintenance", []string{object}, []string{"no healthy instance is left of " + strings.Join(affected, ", ")}, newAction(a.Text))
+			return page.ConfirmActions(env, "Enable maintenance mode", []string{object}, []string{"no healthy instances will remain for " + strings.Join(affected, ", ")}, newAction(a.Text))
 		},
 	}
 }

@@ -22,7 +22,7 @@ type membersPage struct{ page.List[memberRow] }
 
 func newMembersPage() *membersPage {
 	p := &membersPage{}
-	p.Subject = page.NewSubject("members", "The agent itself should be one; is it starting?", "node:read on the member")
+	p.Subject = page.NewSubject("members", "The agent may still be starting.", "node:read on the member")
 	p.SectionStatus = func(s *source.State) source.Status { return s.Members.Status }
 	p.Facts = func(env *page.Env) []string {
 		m := &env.State.Members
@@ -122,16 +122,16 @@ func promptForJoin(env *page.Env) page.Effect {
 		return page.ReadOnlyWarning(env.ReadOnlyReason)
 	}
 	return page.Effect{
-		Dialog: &ui.InputDialog{Question: "Join the agent to", Hint: "Address of any agent of the other cluster, host or host:port:",
+		Dialog: &ui.InputDialog{Question: "Join a cluster", Hint: "Address of any agent in the cluster to join (host or host:port):",
 			Validate: func(s string) string {
 				if s == "" {
-					return "Enter an address; esc cancels."
+					return "Enter an address, or press esc to cancel."
 				}
 				return ""
 			}},
 		Then: func(a ui.DialogResult) page.Effect {
 			if !a.OK {
-				return page.Message(ui.Info, "Nothing was done.")
+				return page.Message(ui.Info, "Canceled.")
 			}
 			return page.Effect{Actions: []source.Action{source.Join{Address: a.Text}}}
 		},
@@ -144,14 +144,14 @@ func confirmForceLeave(env *page.Env, m *memberRow) page.Effect {
 		return page.ReadOnlyWarning(env.ReadOnlyReason)
 	}
 	if m.State == "alive" || m.State == "leaving" {
-		return page.Message(ui.Warning, m.Name+" is "+m.State+": it would only return. Run ctl leave on its agent")
+		return page.Message(ui.Warning, m.Name+" is "+m.State+" and would rejoin. Run ctl leave on that node instead.")
 	}
-	impact := []string{"it is no longer expected to return; its services and checks are deregistered"}
+	impact := []string{"marks the member as left and deregisters its services and checks"}
 	if i := slices.IndexFunc(env.State.Nodes.Rows, func(n *source.Node) bool { return n.Name == m.Name }); i >= 0 {
-		impact = append(impact, format.Plural(env.State.Nodes.Rows[i].Services, "instance")+" on it")
+		impact = append(impact, format.Plural(env.State.Nodes.Rows[i].Services, "instance")+" on this node")
 	}
 	if m.Server {
-		impact = append(impact, "it is a server: it leaves Raft, too")
+		impact = append(impact, "also removes this server from Raft")
 	}
 	return page.ConfirmActions(env, "Force leave", []string{m.Name + " (" + m.State + ")"}, impact, source.ForceLeave{Member: m.Name, Prune: m.State == "left"})
 }

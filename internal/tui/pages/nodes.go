@@ -120,10 +120,10 @@ func doNodeAction(env *page.Env, a ui.Action, n *source.Node) page.Effect {
 		if env.ReadOnlyReason != "" {
 			return page.ReadOnlyWarning(env.ReadOnlyReason)
 		}
-		impact := []string{format.Plural(n.Services, "instance") + " on it"}
+		impact := []string{format.Plural(n.Services, "instance") + " on this node"}
 		for _, m := range env.State.Members.LAN {
 			if m.Name == n.Name && m.State == "alive" {
-				impact = append(impact, "its agent is alive and will register it again; have it leave instead: ctl leave")
+				impact = append(impact, "the agent is alive and will register the node again; run ctl leave on it instead")
 			}
 		}
 		return page.ConfirmActions(env, "Deregister node", []string{n.Name + " (" + n.Address + ")"}, impact, source.DeregisterNode{Node: n.Name})
@@ -148,7 +148,7 @@ type nodePage struct {
 
 func newNodePage(name string) *nodePage {
 	p := &nodePage{name: name}
-	p.Subject = page.NewSubject("services and checks on "+name, "The node has no services. Register one: ctl services register -name=web -port=8080", `node:read on "`+name+`"`)
+	p.Subject = page.NewSubject("services or checks on "+name, "Register a service: ctl services register -name=web -port=8080", `node:read on "`+name+`"`)
 	p.SectionStatus, p.Facts, p.FactsMinHeight = p.loadStatus, p.factPairs, 10
 	p.Details = func(env *page.Env, r *nodeRow, d *page.Details) {
 		if r.instance != nil {
@@ -161,7 +161,7 @@ func newNodePage(name string) *nodePage {
 	p.Table = ui.NewTable(func(r *nodeRow) string { return r.id },
 		ui.Column[nodeRow]{Title: "Name", Cell: func(r *nodeRow) ui.Cell { return ui.Cell{Text: r.displayName()} }},
 		page.HealthColumn("Health", (*nodeRow).healthStatus),
-		ui.Column[nodeRow]{Title: "What", Drop: 3, Cell: func(r *nodeRow) ui.Cell { return ui.Cell{Text: r.kindLabel(), Level: ui.Faint} }},
+		ui.Column[nodeRow]{Title: "Type", Drop: 3, Cell: func(r *nodeRow) ui.Cell { return ui.Cell{Text: r.kindLabel(), Level: ui.Faint} }},
 		ui.Column[nodeRow]{Title: "ID", Drop: 4, Cell: func(r *nodeRow) ui.Cell { return ui.Cell{Text: r.objectID()} }},
 		ui.Column[nodeRow]{Title: "Address", Drop: 5, Cell: func(r *nodeRow) ui.Cell {
 			if r.instance == nil {

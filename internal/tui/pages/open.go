@@ -34,7 +34,7 @@ type screenDef struct {
 func rejectSubpath(open func() page.Page) func(string) (page.Page, error) {
 	return func(rest string) (page.Page, error) {
 		if rest != "" {
-			return nil, fmt.Errorf("has no page %q", rest)
+			return nil, fmt.Errorf("has no subpage %q", rest)
 		}
 		return open(), nil
 	}
@@ -59,7 +59,7 @@ func allScreens() []screenDef {
 			}
 			return newNodePage(rest), nil
 		}},
-		{"kv", "keys", []string{"keys", "key"}, func(rest string) (page.Page, error) { return kv.NewTree(rest), nil }},
+		{"kv", "KV store", []string{"keys", "key"}, func(rest string) (page.Page, error) { return kv.NewTree(rest), nil }},
 		{"events", "events", []string{"log", "monitor"}, rejectSubpath(func() page.Page { return newEventsPage() })},
 		{"raft", "raft", []string{"servers", "autopilot"}, rejectSubpath(func() page.Page { return newRaftPage() })},
 		{"dns", "DNS", nil, func(rest string) (page.Page, error) {
@@ -72,8 +72,8 @@ func allScreens() []screenDef {
 			return rejectSubpath(func() page.Page { return contexts.New(Open) })(rest)
 		}},
 		{"sessions", "sessions and locks", []string{"session", "locks", "lock"}, func(rest string) (page.Page, error) { return sessions.New(rest, kv.NewKey), nil }},
-		{"acl", "access control", []string{"access", "tokens", "token", "policies", "policy", "roles", "role"}, func(rest string) (page.Page, error) { return acl.New(rest), nil }},
-		{"mesh", "service mesh", []string{"intentions", "intention", "config", "calls"}, func(rest string) (page.Page, error) { return mesh.New(rest), nil }},
+		{"acl", "ACLs", []string{"access", "tokens", "token", "policies", "policy", "roles", "role"}, func(rest string) (page.Page, error) { return acl.New(rest), nil }},
+		{"mesh", "service mesh", []string{"intentions", "intention", "config", "traffic", "calls"}, func(rest string) (page.Page, error) { return mesh.New(rest), nil }},
 		{"peerings", "peerings", []string{"peering", "peers", "peer"}, func(rest string) (page.Page, error) { return peerings.New(rest, Open), nil }},
 		{searchName, "search", []string{"find"}, func(rest string) (page.Page, error) { return newSearchPage(rest), nil }},
 	}
@@ -126,9 +126,9 @@ func Open(path string) (page.Page, error) {
 // the search, because the name may be an object's.
 func unknownPageError(name string) error {
 	if near := suggest.Hint(strings.ToLower(name), ScreenNames()); near != "" {
-		return fmt.Errorf("there is no page %q%s", name, near)
+		return fmt.Errorf("unknown page %q%s", name, near)
 	}
-	return fmt.Errorf("there is no page %q: use %s, or %s/%s to find what has this name", name, strings.Join(ScreenNames(), ", "), searchName, name)
+	return fmt.Errorf("unknown page %q: use %s, or %s/%s to search by name", name, strings.Join(ScreenNames(), ", "), searchName, name)
 }
 
 // ScreenNames returns the names of the screens in shortcut order.

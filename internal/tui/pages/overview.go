@@ -45,7 +45,7 @@ const sparklineLength = 8
 
 func newOverviewPage() *overviewPage {
 	p := &overviewPage{state: &source.State{}, glyphs: &ui.Glyphs{}}
-	p.Subject = page.NewSubject("failing checks", "All checks pass.", "node:read and service:read")
+	p.Subject = page.NewSubject("failing checks", "All checks are passing.", "node:read and service:read")
 	p.SectionStatus = func(s *source.State) source.Status { return s.Problems.Status }
 	p.Details, p.SideBySideWidth = page.DescribeCheck, page.AlwaysBelow
 	p.Table = ui.NewTable(func(c *source.Check) string { return checkRowID(c) + "/" + c.ServiceName },
@@ -57,7 +57,7 @@ func newOverviewPage() *overviewPage {
 		ui.Column[source.Check]{Title: "Reason", Elastic: true, MinWidth: 30, Max: 200, Cell: checkReasonCell},
 		ui.Column[source.Check]{Title: "Changes", Drop: 5, Right: true, Cell: func(c *source.Check) ui.Cell { return format.CountCell(flapCount(c), ui.None) },
 			Compare: func(a, b *source.Check) int { return cmp.Compare(flapCount(a), flapCount(b)) }},
-		ui.Column[source.Check]{Title: "Last", Drop: 4, Cell: func(c *source.Check) ui.Cell {
+		ui.Column[source.Check]{Title: "History", Drop: 4, Cell: func(c *source.Check) ui.Cell {
 			return ui.Cell{Text: format.HistorySparkline(p.glyphs, c, sparklineLength)}
 		}},
 		ui.Column[source.Check]{Title: "Check", Drop: 7, Wide: true, Cell: func(c *source.Check) ui.Cell { return ui.Cell{Text: cmp.Or(c.Name, c.ID)} }},
@@ -88,7 +88,7 @@ func (p *overviewPage) sinceCell(c *source.Check) ui.Cell {
 
 func checkReasonCell(c *source.Check) ui.Cell {
 	if c.Status == api.Passing {
-		return ui.Cell{Text: "no longer fails", Level: ui.Passing}
+		return ui.Cell{Text: "recovered", Level: ui.Passing}
 	}
 	return ui.Cell{Text: cmp.Or(c.Reason, c.Status)}
 }
@@ -223,7 +223,7 @@ func (p *overviewPage) Data(env *page.Env) any {
 // led for longer than observed.
 func leaderDurationLabel(c *source.Cluster) string {
 	if !c.Elected {
-		return "seen for"
+		return "for at least"
 	}
 	return "for"
 }
@@ -352,7 +352,7 @@ func (p *overviewPage) emptyTableNote(env *page.Env) (n page.Note, ok bool) {
 	case env.State.Health.Gaps.Any():
 		return page.NewNote(ui.Unknown, "Health is unknown: "+env.State.Health.Gaps.String()+"."), true
 	}
-	return page.NewNote(ui.Passing, "All checks pass."), true
+	return page.NewNote(ui.Passing, "All checks are passing."), true
 }
 
 // drawMaintenance returns at most height lines about nodes and services in maintenance, with the reasons.
@@ -396,7 +396,7 @@ func drawRecentChanges(env *page.Env, width, height int) []string {
 	lines := []string{"", th.Title.Render("Recent changes")}
 	all := env.State.Recent.Events
 	if len(all) == 0 {
-		return format.LimitLines(append(lines, page.DrawNotes(th, []page.Note{page.NewNote(ui.Faint, "none since the dashboard was opened")}, width)...), height)
+		return format.LimitLines(append(lines, page.DrawNotes(th, []page.Note{page.NewNote(ui.Faint, "none since the dashboard started")}, width)...), height)
 	}
 	type check struct{ object, id string }
 	shown := map[check]bool{}
@@ -453,12 +453,12 @@ func (p *overviewPage) Do(env *page.Env, a ui.Action) page.Effect {
 		return page.Effect{Copy: p.Command(), CopyLabel: "command"}
 	}
 	if a == ui.Transfer {
-		return page.Effect{Open: newRaftPage(), Message: "Choose the server that should lead and press " + env.Keys.Key(ui.Transfer) + ".", Level: ui.Info}
+		return page.Effect{Open: newRaftPage(), Message: "Select the new leader and press " + env.Keys.Key(ui.Transfer) + ".", Level: ui.Info}
 	}
 	c, ok := p.Table.Selected()
 	if !ok {
 		if n, ok := p.emptyTableNote(env); ok {
-			return page.Message(n.Level, n.Text+" There is nothing to open here.")
+			return page.Message(n.Level, n.Text+" Nothing to open.")
 		}
 		return page.NoSelectionMessage(p.Table)
 	}

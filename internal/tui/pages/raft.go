@@ -19,7 +19,7 @@ type raftPage struct {
 
 func newRaftPage() *raftPage {
 	p := &raftPage{}
-	p.Subject = page.NewSubject("servers", "No server is known to Raft: the cluster has not been bootstrapped (bootstrap_expect).", "operator:read")
+	p.Subject = page.NewSubject("servers", "The cluster has not been bootstrapped yet. Check bootstrap_expect.", "operator:read")
 	p.Details = addRaftPeerDetails
 	p.IsProblem = func(x *source.Peer) bool { return !isRaftPeerHealthy(x) }
 	p.SectionStatus = func(s *source.State) source.Status { return s.Cluster.Status }
@@ -28,7 +28,7 @@ func newRaftPage() *raftPage {
 		ui.Column[source.Peer]{Title: "Server", Cell: func(x *source.Peer) ui.Cell { return ui.Cell{Text: cmp.Or(x.Name, x.ID)} }},
 		ui.Column[source.Peer]{Title: "Role", Cell: func(x *source.Peer) ui.Cell { return raftRoleCell(x) }},
 		ui.Column[source.Peer]{Title: "Health", Cell: raftPeerHealthCell},
-		ui.Column[source.Peer]{Title: "If it goes", Cell: func(x *source.Peer) ui.Cell { return quorumImpactCell(p.cluster, x) }},
+		ui.Column[source.Peer]{Title: "On failure", Cell: func(x *source.Peer) ui.Cell { return quorumImpactCell(p.cluster, x) }},
 		ui.Column[source.Peer]{Title: "Contact", Drop: 3, Right: true, Cell: func(x *source.Peer) ui.Cell { return cellIfAutopilotKnown(x, format.Latency(x.LastContact)) },
 			Compare: func(a, b *source.Peer) int { return cmp.Compare(a.LastContact, b.LastContact) }},
 		ui.Column[source.Peer]{Title: "Behind", Drop: 2, Right: true, Cell: func(x *source.Peer) ui.Cell { return cellIfAutopilotKnown(x, strconv.FormatUint(x.Gap, 10)) },
@@ -71,7 +71,7 @@ func raftPeerHealthCell(x *source.Peer) ui.Cell {
 	case x.Serf == "failed" || x.Serf == "left":
 		return format.StatusCell(x.Serf)
 	case x.Ended:
-		return ui.Cell{Text: "no answer", Level: ui.Critical, Glyph: true}
+		return ui.Cell{Text: "unreachable", Level: ui.Critical, Glyph: true}
 	case !x.Known && x.Serf != "":
 		return format.StatusCell(x.Serf)
 	case !x.Known:
@@ -93,7 +93,7 @@ func cellIfAutopilotKnown(x *source.Peer, s string) ui.Cell {
 // a majority.
 func quorumImpactCell(c *source.Cluster, lost *source.Peer) ui.Cell {
 	if !lost.Voter {
-		return ui.Cell{Text: "no vote is lost", Level: ui.Faint}
+		return ui.Cell{Text: "no impact", Level: ui.Faint}
 	}
 	if c.Voting == nil {
 		return format.StatusCell("")
@@ -106,11 +106,11 @@ func quorumImpactCell(c *source.Cluster, lost *source.Peer) ui.Cell {
 	}
 	switch {
 	case good >= c.Voting.QuorumSize() && lost.Leader:
-		return ui.Cell{Text: "a new leader", Level: ui.Passing, Glyph: true}
+		return ui.Cell{Text: "new election", Level: ui.Passing, Glyph: true}
 	case good >= c.Voting.QuorumSize():
-		return ui.Cell{Text: "quorum stays", Level: ui.Passing, Glyph: true}
+		return ui.Cell{Text: "quorum holds", Level: ui.Passing, Glyph: true}
 	}
-	return ui.Cell{Text: "quorum is lost", Level: ui.Critical, Glyph: true}
+	return ui.Cell{Text: "quorum lost", Level: ui.Critical, Glyph: true}
 }
 
 func (p *raftPage) Path() string                       { return "raft" }
@@ -157,7 +157,7 @@ func (p *raftPage) Do(env *page.Env, a ui.Action) page.Effect {
 		case ui.Open:
 			return page.Effect{Open: newNodePage(cmp.Or(x.Name, x.ID))}
 		case ui.CopyValue:
-			return page.Effect{Copy: x.ID, CopyLabel: "id of the server"}
+			return page.Effect{Copy: x.ID, CopyLabel: "server ID"}
 		case ui.CopyCtl:
 			return page.Effect{Copy: p.Command(), CopyLabel: "command"}
 		case ui.Transfer:
@@ -176,11 +176,11 @@ func confirmLeaderTransfer(env *page.Env, x *source.Peer) page.Effect {
 	case env.ReadOnlyReason != "":
 		return page.ReadOnlyWarning(env.ReadOnlyReason)
 	case x.Leader:
-		return page.Message(ui.Info, cmp.Or(x.Name, x.ID)+" leads already; choose the server that should.")
+		return page.Message(ui.Info, cmp.Or(x.Name, x.ID)+" is already the leader. Select another server.")
 	case !x.Voter:
-		return page.Message(ui.Warning, cmp.Or(x.Name, x.ID)+" has no vote, so it cannot lead.")
+		return page.Message(ui.Warning, cmp.Or(x.Name, x.ID)+" is a non-voter and cannot become the leader.")
 	}
-	return confirmByServerName(env, "Transfer leadership", x, []string{"writes wait for a moment until the new leader is in office"},
+	return confirmByServerName(env, "Transfer leadership", x, []string{"writes pause briefly until the new leader takes over"},
 		source.TransferLeader{ID: x.ID, Name: x.Name})
 }
 
@@ -189,9 +189,9 @@ func confirmRemovePeer(env *page.Env, x *source.Peer) page.Effect {
 	if env.ReadOnlyReason != "" {
 		return page.ReadOnlyWarning(env.ReadOnlyReason)
 	}
-	impact := []string{quorumImpactCell(&env.State.Cluster, x).Text + "; to return, the server must start with an empty data directory"}
+	impact := []string{quorumImpactCell(&env.State.Cluster, x).Text + "; to rejoin, the server must start with an empty data directory"}
 	if x.Serf == "alive" {
-		impact = append(impact, "its agent is alive; have it leave instead: ctl leave")
+		impact = append(impact, "the agent is alive; run ctl leave on it instead")
 	}
 	return confirmByServerName(env, "Remove server from Raft", x, impact, source.RemovePeer{ID: x.ID, Name: x.Name})
 }

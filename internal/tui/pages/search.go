@@ -116,7 +116,7 @@ type searchPage struct {
 
 func newSearchPage(text string) *searchPage {
 	p := &searchPage{text: text}
-	p.Subject = page.NewSubject("results", "Every word must occur in the name.", "")
+	p.Subject = page.NewSubject("results", "A name must contain all search terms.", "")
 	p.SectionStatus = func(s *source.State) source.Status {
 		st := s.Services.Status
 		if p.found == nil {

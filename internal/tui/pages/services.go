@@ -98,7 +98,7 @@ func healthyInstancesCell(s *source.Service) ui.Cell {
 	case !s.Counted:
 		return ui.Cell{Text: "? of " + strconv.Itoa(s.Instances), Level: ui.Faint}
 	case s.Critical > 0 && s.Passing+s.Warning == 0:
-		return ui.Cell{Text: "none of " + strconv.Itoa(s.Instances), Level: ui.Critical}
+		return ui.Cell{Text: "0 of " + strconv.Itoa(s.Instances), Level: ui.Critical}
 	}
 	return ui.Cell{Text: strconv.Itoa(s.Passing+s.Warning) + " of " + strconv.Itoa(s.Instances)}
 }
@@ -126,11 +126,11 @@ func (p *servicesPage) Do(env *page.Env, a ui.Action) page.Effect {
 		case ui.ShowTopology:
 			return page.Effect{Open: mesh.New(s.Name)}
 		case ui.CopyValue:
-			return page.Effect{Copy: s.Name, CopyLabel: "name of the service"}
+			return page.Effect{Copy: s.Name, CopyLabel: "service name"}
 		case ui.CopyCtl:
 			return page.Effect{Copy: shellquote.FormatCommand("dash", "services/"+s.Name), CopyLabel: "command"}
 		case ui.Delete, ui.Maintain:
-			return page.Message(ui.Info, "Open the service first: this is done to its instances.")
+			return page.Message(ui.Info, "This action applies to instances. Open the service and select one.")
 		default: // not used
 		}
 		return page.Effect{}
@@ -145,7 +145,7 @@ type servicePage struct {
 
 func newServicePage(name string) *servicePage {
 	p := &servicePage{name: name}
-	p.Subject = page.NewSubject("instances of "+name, "The service is not registered, or no longer; "+"it shows here as soon as it is.", `service:read on "`+name+`"`)
+	p.Subject = page.NewSubject("instances of "+name, "The service is not registered. Instances appear here as they register.", `service:read on "`+name+`"`)
 	p.SectionStatus, p.Facts, p.FactsMinHeight = p.loadStatus, p.factPairs, 12
 	p.Details = addInstanceDetails
 	p.IsProblem = func(i *source.Instance) bool { return i.Health != api.Passing }
@@ -233,7 +233,7 @@ func (p *servicePage) factPairs(env *page.Env) []string {
 
 func (p *servicePage) Hints(*page.Env) []ui.Hint {
 	return []ui.Hint{{Action: ui.Open, Label: "checks"}, {Action: ui.Find, Label: "filter"}, {Action: ui.Maintain, Label: "maintenance"},
-		{Action: ui.Delete, Label: "deregister"}, {Action: ui.ShowTopology, Label: "calls"}, {Action: ui.Mark, Label: "mark"}, {Action: ui.CopyCtl, Label: "command"}}
+		{Action: ui.Delete, Label: "deregister"}, {Action: ui.ShowTopology, Label: "traffic"}, {Action: ui.Mark, Label: "mark"}, {Action: ui.CopyCtl, Label: "command"}}
 }
 
 func (p *servicePage) Do(env *page.Env, a ui.Action) page.Effect {
@@ -282,7 +282,8 @@ func doInstanceAction(env *page.Env, a ui.Action, selected, all []*source.Instan
 			names = append(names, r.ID+" of "+r.Service+" on "+r.Node+" ("+r.Health+")")
 			actions = append(actions, source.DeregisterService{Node: r.Node, ID: r.ID, Local: r.Node == env.State.Connection.Agent.Node})
 		}
-		e := page.ConfirmActions(env, "Deregister", names, []string{describeRemainingInstances(selected, all), "a service from a file comes back when its agent is reloaded or restarted"}, actions...)
+		e := page.ConfirmActions(env, "Deregister", names, []string{describeRemainingInstances(selected, all), "a service defined in a config file is registered again when " +
+			"its agent reloads or restarts"}, actions...)
 		e.Unselect = unmark
 		return e
 	default:
@@ -308,7 +309,7 @@ func describeRemainingInstances(removing, all []*source.Instance) string {
 	}
 	text := format.Plural(len(removing), "instance") + " (" + formatHealthCounts(removing) + ") of " + removing[0].Service
 	if len(rest) == 0 {
-		return text + "; none is left"
+		return text + "; none remaining"
 	}
-	return text + "; " + strconv.Itoa(len(rest)) + " left: " + formatHealthCounts(rest)
+	return text + "; " + strconv.Itoa(len(rest)) + " remaining: " + formatHealthCounts(rest)
 }

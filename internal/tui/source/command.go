@@ -154,7 +154,9 @@ func (a DeregisterNode) Command() string {
 }
 
 // Describe implements Action.
-func (a DeregisterNode) Describe() string { return "deregister node " + a.Node + " and all on it" }
+func (a DeregisterNode) Describe() string {
+	return "deregister node " + a.Node + " with its services and checks"
+}
 
 // Command implements Action.
 func (a PutKey) Command() string {
@@ -182,7 +184,7 @@ func (a DeleteTree) Command() string {
 }
 
 // Describe implements Action.
-func (a DeleteTree) Describe() string { return "delete every key below " + a.Prefix }
+func (a DeleteTree) Describe() string { return "delete all keys under " + a.Prefix }
 
 // Command implements Action.
 func (a ForceLeave) Command() string {
@@ -208,9 +210,9 @@ func (a TransferLeader) Command() string {
 // Describe implements Action.
 func (a TransferLeader) Describe() string {
 	if a.ID == "" {
-		return "hand leadership to another server"
+		return "transfer leadership to another server"
 	}
-	return "hand leadership to " + nameOrID(a.Name, a.ID)
+	return "transfer leadership to " + nameOrID(a.Name, a.ID)
 }
 
 // Command implements Action.
@@ -236,7 +238,7 @@ func (a DestroySession) Command() string {
 }
 
 // Describe implements Action.
-func (a DestroySession) Describe() string { return "end session " + a.ID }
+func (a DestroySession) Describe() string { return "destroy session " + a.ID }
 
 // Command implements Action.
 func (a ReleaseLock) Command() string {

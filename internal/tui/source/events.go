@@ -19,12 +19,12 @@ func (c *Check) ChangeEvent(at time.Time, recovered bool) Event {
 	check := fmt.Sprintf(" (check %q)", cmp.Or(c.Name, c.ID)) // last, because long lines are truncated
 	switch {
 	case recovered:
-		e.Severity, e.Text = Good, "no longer fails"
+		e.Severity, e.Text = Good, "recovered"
 		if c.Status == api.Maintenance {
 			e.Text = "is out of maintenance"
 		}
 		if since, exact := c.StatusSince(); exact {
-			e.Text += fmt.Sprintf(", after %v", at.Sub(since).Round(time.Second))
+			e.Text += fmt.Sprintf(" after %v", at.Sub(since).Round(time.Second))
 		}
 		if c.Status != api.Maintenance {
 			e.Text += check
@@ -57,10 +57,10 @@ func SeverityOf(health string) Severity {
 
 // MemberChangeEvent returns the event for a change in a member's state; "" means not a member.
 func MemberChangeEvent(at time.Time, name, from, to string) Event {
-	e := Event{At: at, Kind: EventMember, Severity: Warn, Object: name, Text: "is " + to + ", was " + from}
+	e := Event{At: at, Kind: EventMember, Severity: Warn, Object: name, Text: "is " + to + " (was " + from + ")"}
 	switch {
 	case from == "":
-		e.Severity, e.Text = Good, "joined, "+to
+		e.Severity, e.Text = Good, "joined ("+to+")"
 	case to == "":
 		e.Severity, e.Text = Info, "was removed"
 	case to == "alive":
@@ -119,7 +119,7 @@ func (a *OutageSummary) Text() string {
 	add(a.ServicesGone, "service removed", "services removed")
 	add(a.MembersChanged, "member changed", "members changed")
 	if a.Leader != "" {
-		parts = append(parts, a.Leader+" leads")
+		parts = append(parts, a.Leader+" elected leader")
 	}
 	add(int(min(a.Writes, 1<<31)), "write", "writes")
 	return strings.Join(parts, ", ")

@@ -79,8 +79,8 @@ func addMeshObjects(s *source.State) {
 // sampleTopology returns the traffic to and from db: web is denied, and api is allowed.
 func sampleTopology() source.Topology {
 	step := func(ok bool, text string) source.FlowCondition { return source.FlowCondition{OK: ok, Text: text} }
-	listens, reached := step(true, "web reaches db at 127.0.0.1:9191, an upstream of its proxy"), step(true, "2 of 3 instances of db are healthy")
-	denied := step(false, "the intention * => db denies the calls")
+	listens, reached := step(true, "web reaches db at 127.0.0.1:9191 through a proxy upstream"), step(true, "2 of 3 instances of db are healthy")
+	denied := step(false, "intention * => db denies this traffic")
 	create := denied
 	create.Command = "ctl intention create web db"
 	all := &struct{ Source, Peer, Destination string }{source.AllServices, "", "db"}
@@ -95,7 +95,7 @@ func sampleTopology() source.Topology {
 			{From: "web", To: "db", Upstream: "db", Proxies: 2, Address: "127.0.0.1:9191", Result: api.IntentionDeny, Intention: all,
 				Steps: []source.FlowCondition{step(true, "2 of 2 proxies of web are healthy"), listens, create, reached}},
 			{From: "api", To: "db", Result: api.IntentionAllow, Intention: &struct{ Source, Peer, Destination string }{"api", "", "db"},
-				Steps: []source.FlowCondition{step(false, "api has no proxy: add connect { sidecar_service {} } to its registration"), reached}},
+				Steps: []source.FlowCondition{step(false, "api has no sidecar proxy: add connect { sidecar_service {} } to its registration"), reached}},
 			{From: source.AllServices, To: "db", Result: api.IntentionDeny, Intention: all, Steps: []source.FlowCondition{denied}},
 			{From: "db", To: source.AllServices, Result: api.IntentionAllow},
 		},
@@ -425,6 +425,6 @@ func sampleDatacenters() map[string]*source.Datacenter {
 		}},
 		"dc2": {Name: "dc2", Leader: "west-1", RoundTrip: 41 * time.Millisecond, Failing: 2, Servers: []source.DatacenterServer{
 			{Name: "west-1", Address: "10.1.0.1:8300", Status: "alive"}, {Name: "west-2", Address: "192.168.7.2:8300", Status: "alive", Problem: "no answer in 2s"},
-		}, Replicas: []source.Replication{{What: "keys config/", From: "dc1"}, {What: "access control", From: "dc1", Lag: 3 * time.Minute}}},
+		}, Replicas: []source.Replication{{What: "KV prefix config/", From: "dc1"}, {What: "ACLs", From: "dc1", Lag: 3 * time.Minute}}},
 	}
 }

@@ -58,7 +58,7 @@ func (l *ThemeOptions) buildPalette() *palette {
 		if l.Light {
 			s.passing, s.warning, s.maintenance, s.accent = "0a4d1c", "5c3a00", "4a2494", "0a3a8a"
 		}
-	case "colour-blind":
+	case "color-blind":
 		// These differ in blue content and lightness, which people with any common kind of color blindness can
 		// distinguish.
 		s.passing, s.warning, s.critical, s.maintenance = "79c0ff", "f0e442", "ff8c42", "ffffff"
@@ -97,7 +97,7 @@ func (l *ThemeOptions) build16ColorPalette() *palette {
 	switch l.Name {
 	case "high-contrast":
 		c.critical, c.faint = c.alarm, ""
-	case "colour-blind":
+	case "color-blind":
 		c.critical = c.alarm
 		if !l.Light {
 			c.passing, c.maintenance = "96", ""

@@ -169,7 +169,7 @@ func (c *ConfirmDialog) renderDetails(th *Theme, width int) []detailBlock {
 // renderQuestion returns the lines of the question and the position of the cursor.
 func (c *ConfirmDialog) renderQuestion(th *Theme, width int) (lines []string, x, y int) {
 	if c.Require != "" {
-		prompt := Wrap("Type "+Sanitize(c.Require)+" and enter to go on; esc is no:", width)
+		prompt := Wrap("Type "+Sanitize(c.Require)+" and press enter to confirm, or esc to cancel:", width)
 		text, at := c.input.View(max(2, width-2))
 		return append(prompt, "> "+text), at + 2, len(prompt)
 	}

@@ -37,7 +37,7 @@ const (
 	ShowJSON     Action = "json"
 	Describe     Action = "describe"
 	Details      Action = "details"
-	ShowTopology Action = "calls"
+	ShowTopology Action = "traffic"
 	Edit         Action = "edit"
 	New          Action = "new"
 	Rename       Action = "rename"
@@ -98,13 +98,13 @@ type KeyMap struct {
 
 // The binding groups, in the order the help lists them.
 const (
-	groupMove    = "Move"
+	groupMove    = "Navigation"
 	groupScreen  = "Pages"
 	groupView    = "View"
-	groupHistory = "Earlier states"
+	groupHistory = "History"
 	groupActions = "Actions"
 	groupApp     = "Dashboard"
-	groupCustom  = "Your commands"
+	groupCustom  = "Custom commands"
 )
 
 // commandPrefix is the prefix of actions that run commands.
@@ -132,25 +132,25 @@ func DefaultKeys() *KeyMap {
 		{Down, []string{"down", "j"}, "move down", groupMove, false},
 		{PageUp, []string{"pgup", "ctrl+b"}, "page up", groupMove, false},
 		{PageDown, []string{"pgdown", "ctrl+f"}, "page down", groupMove, false},
-		{Home, []string{"home", "g"}, "first line", groupMove, false},
-		{End, []string{"end", "G"}, "last line", groupMove, false},
-		{Left, []string{"left", "h"}, "scroll left; close a branch", groupMove, false},
-		{Right, []string{"right", "l"}, "scroll right; open a branch", groupMove, false},
+		{Home, []string{"home", "g"}, "go to the first row", groupMove, false},
+		{End, []string{"end", "G"}, "go to the last row", groupMove, false},
+		{Left, []string{"left", "h"}, "scroll left, or collapse a branch", groupMove, false},
+		{Right, []string{"right", "l"}, "scroll right, or expand a branch", groupMove, false},
 		{Open, []string{"enter"}, "open the selected object", groupMove, false},
 		{Back, []string{"esc", "backspace"}, "close this page", groupMove, false},
-		{Previous, []string{"["}, "previous page of the history", groupMove, false},
-		{Next, []string{"]"}, "next page of the history", groupMove, false},
-		{LastView, []string{"-"}, "previous page", groupMove, false},
+		{Previous, []string{"["}, "go back to the previous page", groupMove, false},
+		{Next, []string{"]"}, "go forward to the next page", groupMove, false},
+		{LastView, []string{"-"}, "switch to the last viewed page", groupMove, false},
 
-		{Screens, []string{"o"}, "list of all pages", groupScreen, false},
+		{Screens, []string{"o"}, "list all pages", groupScreen, false},
 
-		{Find, []string{"/"}, "filter (!word not, ~word fuzzy, column:word)", groupView, false},
+		{Find, []string{"/"}, "filter (!exclude, ~fuzzy, column:word)", groupView, false},
 		{Problems, []string{"!"}, "show only problems", groupView, false},
 		{Sort, []string{"s"}, "sort by the next column", groupView, false},
-		{Reverse, []string{"S"}, "reverse the order", groupView, false},
-		{Wide, []string{"w"}, "show more or fewer columns", groupView, false},
-		{Details, []string{"v"}, "enlarge, hide or show the details of the selected row", groupView, false},
-		{ShowTopology, []string{"a"}, "who calls a service, whom it calls, and why calls fail", groupView, false},
+		{Reverse, []string{"S"}, "reverse the sort order", groupView, false},
+		{Wide, []string{"w"}, "toggle wide columns", groupView, false},
+		{Details, []string{"v"}, "expand, hide or show the details pane", groupView, false},
+		{ShowTopology, []string{"a"}, "show a service's mesh traffic and why connections fail", groupView, false},
 		{Describe, []string{"d"}, "describe the selected object", groupView, false},
 		{ShowYAML, []string{"y"}, "show as YAML", groupView, false},
 		{ShowJSON, []string{"J"}, "show as JSON", groupView, false},
@@ -158,36 +158,36 @@ func DefaultKeys() *KeyMap {
 		{Follow, []string{"f"}, "follow new lines", groupView, false},
 		{LogLevel, []string{"L"}, "change the log level", groupView, false},
 
-		{Older, []string{"<"}, "state before the last change", groupHistory, false},
-		{Newer, []string{">"}, "state after the next change", groupHistory, false},
-		{Rewind, []string{"b"}, "state at the selected event or at a time", groupHistory, false},
-		{Present, []string{"0"}, "current state", groupHistory, false},
+		{Older, []string{"<"}, "step back one change (older)", groupHistory, false},
+		{Newer, []string{">"}, "step forward one change (newer)", groupHistory, false},
+		{Rewind, []string{"b"}, "rewind to the selected event or a given time", groupHistory, false},
+		{Present, []string{"0"}, "return to the live view", groupHistory, false},
 
 		{CopyValue, []string{"c"}, "copy the value", groupActions, false},
 		{CopyCtl, []string{"C"}, "copy the equivalent ctl command", groupActions, false},
 		{Save, []string{"ctrl+s"}, "save this view (.csv, .json, .yaml, .txt)", groupActions, false},
-		{Mark, []string{"space"}, "mark objects, to act on all of them", groupActions, false},
+		{Mark, []string{"space"}, "mark rows for a bulk action", groupActions, false},
 		{Edit, []string{"e"}, "edit in $EDITOR", groupActions, true},
 		{New, []string{"n"}, "create a key", groupActions, true},
-		{Rename, []string{"r"}, "rename a key or all keys of a prefix", groupActions, true},
-		{CopyTo, []string{"t"}, "copy a key or all keys of a prefix", groupActions, true},
-		{Compare, []string{"="}, "compare the values of two keys or prefixes, or of two contexts", groupActions, false},
-		{Export, []string{"x"}, "export a key or all keys of a prefix", groupActions, false},
+		{Rename, []string{"r"}, "rename a key or prefix", groupActions, true},
+		{CopyTo, []string{"t"}, "copy a key or prefix to a new name", groupActions, true},
+		{Compare, []string{"="}, "compare two keys, prefixes or contexts", groupActions, false},
+		{Export, []string{"x"}, "export a key or prefix to a file", groupActions, false},
 		{Import, []string{"I"}, "import keys from a file", groupActions, true},
-		{Maintain, []string{"M"}, "turn maintenance mode on or off", groupActions, true},
+		{Maintain, []string{"M"}, "toggle maintenance mode", groupActions, true},
 		{Delete, []string{"ctrl+d"}, "delete, deregister or remove", groupActions, true},
-		{Unlock, []string{"u"}, "break the lock of a key", groupActions, true},
+		{Unlock, []string{"u"}, "break the lock on a key", groupActions, true},
 		{Transfer, []string{"T"}, "transfer leadership", groupActions, true},
 		{Join, []string{"i"}, "join an agent to the cluster", groupActions, true},
 
 		{Search, []string{"ctrl+p", "ctrl+k"}, "search everywhere: services, nodes, checks, keys, sessions, pages", groupApp, false},
-		{Prompt, []string{":"}, "command line, with a menu and completion", groupApp, false},
+		{Prompt, []string{":"}, "open the command prompt", groupApp, false},
 		{Switch, []string{"D"}, "switch datacenter or context", groupApp, false},
-		{Token, []string{"A"}, "use another token", groupApp, false},
-		{Retry, []string{"ctrl+r"}, "reload now", groupApp, false},
-		{Mouse, []string{"m"}, "turn the mouse on, or off to select text", groupApp, false},
+		{Token, []string{"A"}, "switch ACL token", groupApp, false},
+		{Retry, []string{"ctrl+r"}, "refresh now", groupApp, false},
+		{Mouse, []string{"m"}, "toggle mouse support (turn off to select text)", groupApp, false},
 		{Redraw, []string{"ctrl+l"}, "redraw the screen", groupApp, false},
-		{Suspend, []string{"ctrl+z"}, "suspend; fg resumes", groupApp, false},
+		{Suspend, []string{"ctrl+z"}, "suspend (resume with fg)", groupApp, false},
 		{Help, []string{"?", "f1"}, "show this help", groupApp, false},
 		{Quit, []string{"q", "ctrl+c"}, "quit", groupApp, false},
 	})
@@ -205,7 +205,7 @@ func newKeyMap(bindings []Binding) (*KeyMap, error) {
 				if b.Group == groupCustom && k.Binding(other).Group == groupCustom {
 					continue // for another kind of object; see WithCommands
 				}
-				return nil, fmt.Errorf("key %q is bound to %s and to %s", key, other, b.Action)
+				return nil, fmt.Errorf("key %q is bound to both %s and %s", key, other, b.Action)
 			}
 			k.byKey[key] = b.Action
 		}
@@ -244,6 +244,9 @@ func (k *KeyMap) WithScreens(screens []Screen) *KeyMap {
 // bindingIndex returns the index of the binding of an action, or -1. Screens may also be identified by
 // their number, as in earlier versions: screen-3 is the third one.
 func (k *KeyMap) bindingIndex(a Action) int {
+	if a == "calls" { // legacy alias
+		a = ShowTopology
+	}
 	i := slices.IndexFunc(k.bindings, func(b Binding) bool { return b.Action == a })
 	name, _ := a.Screen()
 	if n, err := strconv.Atoi(name); i < 0 && err == nil && n >= 1 && n <= digitKeys {
@@ -262,7 +265,7 @@ func (k *KeyMap) Rebind(keys map[Action][]string) (*KeyMap, error) {
 	for a, ks := range keys {
 		i := k.bindingIndex(a)
 		if i < 0 {
-			return nil, fmt.Errorf("no action is called %q; --print-keys lists them", a)
+			return nil, fmt.Errorf("unknown action %q; run `ctl dash --print-keys` to list the actions", a)
 		}
 		bindings[i].Keys = ks
 	}

@@ -95,7 +95,7 @@ type Theme struct {
 type ThemeOptions struct {
 	// Light means that the terminal has a light background.
 	Light bool
-	// Name is "auto" (or ""), "high-contrast" or "colour-blind".
+	// Name is "auto" (or ""), "high-contrast" or "color-blind".
 	Name string
 	// Depth is the number of colors that the terminal supports.
 	Depth ColorDepth
@@ -110,7 +110,15 @@ type ThemeOptions struct {
 }
 
 // ThemeNames returns the valid values of ThemeOptions.Name.
-func ThemeNames() []string { return []string{"auto", "high-contrast", "colour-blind"} }
+func ThemeNames() []string { return []string{"auto", "high-contrast", "color-blind"} }
+
+// CanonicalThemeName returns the current name of a theme, which may be given by a legacy alias.
+func CanonicalThemeName(name string) string {
+	if name == "colour-blind" {
+		return "color-blind"
+	}
+	return name
+}
 
 // NewTheme returns the theme for the options. For an unknown name it returns the auto theme.
 func NewTheme(l ThemeOptions) *Theme {

@@ -488,7 +488,7 @@ func TestViewer(t *testing.T) {
 }
 
 func TestThemes(t *testing.T) {
-	for _, l := range []ThemeOptions{{}, {Light: true}, {Depth: DepthTrueColor}, {Depth: Depth256, Light: true}, {Name: "high-contrast"}, {Name: "colour-blind", Depth: DepthTrueColor}, {Plain: true}, {Dumb: true}, {ASCII: true}} {
+	for _, l := range []ThemeOptions{{}, {Light: true}, {Depth: DepthTrueColor}, {Depth: Depth256, Light: true}, {Name: "high-contrast"}, {Name: "color-blind", Depth: DepthTrueColor}, {Plain: true}, {Dumb: true}, {ASCII: true}} {
 		th := NewTheme(l)
 		seen := map[string]bool{}
 		for lv := Info; lv < Faint; lv++ {

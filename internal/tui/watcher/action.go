@@ -19,7 +19,7 @@ func (s *Watcher) Do(ctx context.Context, a source.Action) (source.ActionResult,
 	case conn.ReadOnly:
 		return source.ActionResult{Action: a}, &source.Problem{Kind: source.Rejected, Text: "cannot " + a.Describe() + ": read-only", Hint: conn.ReadOnlyReason, At: s.now()}
 	case c == nil || conn.Link != source.Connected:
-		return source.ActionResult{Action: a}, &source.Problem{Kind: source.Unreachable, Text: "cannot " + a.Describe() + ": there is no connection to an agent", At: s.now()}
+		return source.ActionResult{Action: a}, &source.Problem{Kind: source.Unreachable, Text: "cannot " + a.Describe() + ": not connected to an agent", At: s.now()}
 	}
 	if d, ok := a.(source.DeregisterService); ok {
 		d.Local = d.Node == conn.Agent.Node
@@ -48,7 +48,7 @@ func (s *Watcher) ReadKeys(ctx context.Context, r source.KeyRange) ([]source.Key
 
 // CheckPermissions implements Feed.
 func (s *Watcher) CheckPermissions(ctx context.Context, perms []source.Permission) ([]bool, error) {
-	c, err := s.connectedClient("rights")
+	c, err := s.connectedClient("permissions")
 	if err != nil {
 		return nil, err
 	}
@@ -78,7 +78,7 @@ func (s *Watcher) connectedClient(resourceForError string) (*api.Client, error) 
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.client == nil || s.model.Connection.Link != source.Connected {
-		return nil, &source.Problem{Kind: source.Unreachable, Text: "cannot read " + resourceForError + ": there is no connection to an agent", At: s.now()}
+		return nil, &source.Problem{Kind: source.Unreachable, Text: "cannot read " + resourceForError + ": not connected to an agent", At: s.now()}
 	}
 	return s.client, nil
 }

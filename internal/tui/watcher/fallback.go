@@ -27,7 +27,7 @@ const (
 const failbackInterval = 5 * time.Second
 
 // errFailback closes the connection to a fallback member because a configured agent responds again.
-var errFailback = errors.New("the configured agent responds again")
+var errFailback = errors.New("the configured agent is reachable again")
 
 // peersInterval is how often the Raft configuration is read. A longer interval can miss a new server when the agent
 // fails; a shorter one costs more requests.
@@ -146,7 +146,7 @@ func (s *Watcher) clientForNode(via *api.Client, node string) (*api.Client, erro
 		}
 		address := memberHTTPAddress(m, configured)
 		if address == "" || s.cfg.NodeEndpoint == nil {
-			return nil, errors.New("the address of its HTTP API is not known")
+			return nil, errors.New("its HTTP address is unknown")
 		}
 		ep, err := s.cfg.NodeEndpoint(via.Endpoint, node, address)
 		if err != nil {

@@ -104,7 +104,7 @@ func TestHistoryBeforeStartup(t *testing.T) {
 		if c := s.Current().Cluster; !c.Elected || began.Sub(c.LeaderSince).Round(time.Second) != 5*time.Hour {
 			t.Errorf("the leader was elected at %v, %v", c.LeaderSince, c.Elected)
 		}
-		want := "5h0m0s leader s1 leads\n4h0m0s db on n1 is critical: 500 (check \"db\")\n0s n1 is critical (check \"web\")"
+		want := "5h0m0s leader elected: s1\n4h0m0s db on n1 is critical: 500 (check \"db\")\n0s n1 is critical (check \"web\")"
 		if got := strings.Join(events(), "\n"); got != want {
 			t.Errorf("events:\n%s\nwant\n%s", got, want)
 		}
@@ -133,7 +133,7 @@ func TestHistoryBeforeStartup(t *testing.T) {
 			t.Errorf("after the absence web fails since %q, want %q", got, want)
 		}
 		all := strings.Join(events(), "\n")
-		if strings.Count(all, `"web"`) != 3 || !strings.Contains(all, `-3m1s n1 no longer fails, after 3m1s (check "web")`) || strings.Count(all, `"db"`) != 1 {
+		if strings.Count(all, `"web"`) != 3 || !strings.Contains(all, `-3m1s n1 recovered after 3m1s (check "web")`) || strings.Count(all, `"db"`) != 1 {
 			t.Errorf("events after the absence:\n%s", all)
 		}
 		if q := h.queries; len(q) != 2 || q[0] != "" || !strings.HasPrefix(q[1], "since=") {

@@ -123,7 +123,7 @@ func TestReadKeyRange(t *testing.T) {
 			{"names alone", source.KeyRange{Key: "app", Recurse: true, NamesOnly: true}, "app/a@0= app/b@0= apple@0="},
 			{"as many as may be", source.KeyRange{Key: "app/", Recurse: true, Limit: 2}, "app/a@7=one app/b@8=two"},
 			{"none is no error", source.KeyRange{Key: "zoo/", Recurse: true, Limit: 2}, ""},
-			{"more than may be", source.KeyRange{Key: "app", Recurse: true, Limit: 2}, `3 keys begin with "app", more than the limit of 2`},
+			{"more than may be", source.KeyRange{Key: "app", Recurse: true, Limit: 2}, `3 keys have the prefix "app", more than the limit of 2`},
 		} {
 			keys, err := s.ReadKeys(t.Context(), c.r)
 			var got []string
@@ -160,12 +160,12 @@ func TestWriteKeys(t *testing.T) {
 			if n == 0 {
 				k["old/a"] = "50 new"
 			}
-		}, move, "app/a=one app/b=two old/a=new old/b=there", "0 of 2 keys were completed"},
+		}, move, "app/a=one app/b=two old/a=new old/b=there", "0 of 2 keys done"},
 		{"a source that changed meanwhile is not deleted", func(n int, k map[string]string) {
 			if n == 3 {
 				k["app/b"] = "51 changed"
 			}
-		}, move, "app/b=changed old/a=one old/b=two", "1 of 2 keys were completed"},
+		}, move, "app/b=changed old/a=one old/b=two", "1 of 2 keys done"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			st := &kvAgent{before: c.before, keys: map[string]string{"app/a": "7 one", "app/b": "8 two", "old/b": "9 there"}}

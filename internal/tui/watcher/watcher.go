@@ -39,7 +39,7 @@ type Watcher struct {
 // New returns a Watcher that is not running. It fails if there is no endpoint.
 func New(cfg Config) (*Watcher, error) {
 	if len(cfg.Endpoints) == 0 {
-		return nil, errors.New("no address of an agent is configured")
+		return nil, errors.New("no agent address is configured")
 	}
 	if cfg.MinSignalInterval == 0 {
 		cfg.MinSignalInterval = 16 * time.Millisecond
@@ -266,7 +266,7 @@ func (s *Watcher) runConnection(ctx context.Context, c *api.Client, fallbackNode
 	case fallbackNode == "":
 		s.configuredNode = agent.Node
 	case agent.Node != "" && agent.Node != fallbackNode:
-		return &source.Problem{Kind: source.Other, Text: c.Endpoint.Name + " is not " + fallbackNode + " but " + agent.Node, At: s.now()}, false
+		return &source.Problem{Kind: source.Other, Text: c.Endpoint.Name + ": expected node " + fallbackNode + ", got " + agent.Node, At: s.now()}, false
 	default:
 		configuredAddr = s.cfg.Endpoints[0].Name
 		v.Spawn(func() { v.failBackWhenReachable(connCtx, disconnect) })
@@ -284,7 +284,7 @@ func (s *Watcher) runConnection(ctx context.Context, c *api.Client, fallbackNode
 		return nil, true
 	}
 	if !errors.As(cause, &problem) {
-		problem = &source.Problem{Kind: source.Unreachable, Text: "the connection ended", At: s.now()}
+		problem = &source.Problem{Kind: source.Unreachable, Text: "connection closed", At: s.now()}
 	}
 	if fallbackNode != "" {
 		s.updateModel(func(m *model.Model) { m.Connection.RecordDisconnected(problem, time.Time{}) })

@@ -210,7 +210,7 @@ func TestStoppedServersAreDetected(t *testing.T) {
 		for _, x := range []struct {
 			indexes []int
 			want    string
-		}{{[]int{9, 9, 9}, "3 of 3 servers, 1 may fail"}, {[]int{0, 9, 9}, "2 of 3 servers, none may fail"}, {[]int{0, 0, 9}, "no quorum: 1 of 3 servers, 2 needed"}} {
+		}{{[]int{9, 9, 9}, "3 of 3 servers, failure tolerance 1"}, {[]int{0, 9, 9}, "2 of 3 servers, failure tolerance 0"}, {[]int{0, 0, 9}, "no quorum: 1 of 3 servers, 2 needed"}} {
 			a.set(func(a *fakeAgent) { a.responses["/v1/operator/raft/configuration"] = raft(x.indexes...) })
 			time.Sleep(1500 * time.Millisecond)
 			if v := s.Current().Cluster.Voting; v == nil || v.String() != x.want {

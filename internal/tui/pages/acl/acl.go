@@ -36,17 +36,17 @@ func New(id string) page.Page {
 	p.Table = ui.NewTable(func(o *source.ACLObject) string { return o.ID },
 		ui.Column[source.ACLObject]{Title: "Kind", Cell: func(o *source.ACLObject) ui.Cell { return ui.Cell{Text: o.Kind} }},
 		ui.Column[source.ACLObject]{Title: "Name", Max: 50, Cell: func(o *source.ACLObject) ui.Cell { return ui.Cell{Text: o.Title()} }},
-		ui.Column[source.ACLObject]{Title: "Yours", Drop: 1, Cell: func(o *source.ACLObject) ui.Cell {
+		ui.Column[source.ACLObject]{Title: "In use", Drop: 1, Cell: func(o *source.ACLObject) ui.Cell {
 			if o.ID == p.accessorID {
-				return ui.Cell{Text: "yours", Level: ui.Passing}
+				return ui.Cell{Text: "yes", Level: ui.Passing}
 			}
 			return ui.Cell{}
 		}},
-		ui.Column[source.ACLObject]{Title: "Rights from", Elastic: true, Max: 100, Cell: func(o *source.ACLObject) ui.Cell {
+		ui.Column[source.ACLObject]{Title: "Grants", Elastic: true, Max: 100, Cell: func(o *source.ACLObject) ui.Cell {
 			if all := linkedPermissionSources(o); len(all) > 0 {
 				return ui.Cell{Text: strings.Join(all, ", ")}
 			} else if o.Kind == source.Token {
-				return ui.Cell{Text: "nothing", Level: ui.Faint}
+				return ui.Cell{Text: "none", Level: ui.Faint}
 			}
 			return ui.Cell{}
 		}},
@@ -69,8 +69,8 @@ func New(id string) page.Page {
 
 // The texts for empty lists, with ACLs enabled and disabled.
 var (
-	subjectACLsEnabled  = page.NewSubject("tokens", "ctl acl token create creates one", "acl:read")
-	subjectACLsDisabled = page.NewSubject("tokens, because access control is off: every request is allowed", "ctl acl init introduces it in a running cluster", "")
+	subjectACLsEnabled  = page.NewSubject("tokens", "Create one: ctl acl token create", "acl:read")
+	subjectACLsDisabled = page.NewSubject("tokens: ACLs are disabled, so all requests are allowed", "Enable ACLs on a running cluster: ctl acl init", "")
 )
 
 // linkedPermissionSources returns the names of the policies, roles and identities that an object has.
@@ -101,7 +101,7 @@ func (p *aclPage) factPairs(env *page.Env) []string {
 	}
 	var out []string
 	if a.MissingPermission != "" {
-		out = append(out, "only your token is shown: missing is", a.MissingPermission)
+		out = append(out, "showing only your token; listing requires", a.MissingPermission)
 	} else {
 		for _, kind := range []struct{ name, many string }{{source.Token, "tokens"}, {source.Role, "roles"}, {source.Policy, "policies"}} {
 			n := 0
@@ -121,7 +121,7 @@ func currentTokenName(a *source.ACL) string {
 	i := slices.IndexFunc(a.Rows, func(o *source.ACLObject) bool { return o.ID == a.OwnAccessorID })
 	switch {
 	case a.OwnAccessorID == api.AnonymousAccessorID:
-		return "none: the anonymous one applies"
+		return "anonymous"
 	case i < 0:
 		return cmp.Or(a.OwnAccessorID, "unknown")
 	}
@@ -133,7 +133,7 @@ func (p *aclPage) addObjectDetails(env *page.Env, o *source.ACLObject, d *page.D
 	d.SetTitle(o.Kind + " " + o.Title())
 	a := &env.State.ACL
 	if o.ID == a.OwnAccessorID {
-		d.AddStatus(ui.Passing, "This dashboard uses it.")
+		d.AddStatus(ui.Passing, "Used by this dashboard.")
 	}
 	if o.Description != "" && o.Description != o.Title() {
 		d.AddText(ui.None, o.Description)
@@ -147,12 +147,12 @@ func (p *aclPage) addObjectDetails(env *page.Env, o *source.ACLObject, d *page.D
 		if o.Local {
 			scope = "this datacenter"
 		}
-		d.AddFacts("expires", expires, "created", o.Created.Format("2006-01-02 15:04"), "by login with", o.Method, "only in", scope)
+		d.AddFacts("expires", expires, "created", o.Created.Format("2006-01-02 15:04"), "auth method", o.Method, "local to", scope)
 	}
 	d.AddFacts("roles", strings.Join(o.Roles, ", "), "policies", strings.Join(o.Policies, ", "), "identities", strings.Join(o.Identities, ", "),
 		"datacenters", strings.Join(o.Datacenters, ", "), "id", o.ID)
 	if a.Rules.Of != o.Path() {
-		d.AddText(ui.Faint, "Loading the rules…")
+		d.AddText(ui.Faint, "Loading rules…")
 		return
 	}
 	for _, line := range ruleLines(&a.Rules) {
@@ -165,12 +165,12 @@ func ruleLines(r *source.ACLRules) []page.Note {
 	if r.Problem != nil {
 		text := r.Problem.Text
 		if r.Problem.Rule != "" {
-			text = "missing is " + r.Problem.Rule
+			text = "your token lacks " + r.Problem.Rule
 		}
-		return []page.Note{page.NewNote(ui.Warning, "The rules cannot be read: "+text)}
+		return []page.Note{page.NewNote(ui.Warning, "Cannot read the rules: "+text)}
 	}
 	if len(r.Policies) == 0 {
-		return []page.Note{page.NewNote(ui.Faint, "It has no rules: only the default policy applies.")}
+		return []page.Note{page.NewNote(ui.Faint, "No rules. Only the default policy applies.")}
 	}
 	var out []page.Note
 	for _, policy := range r.Policies {
@@ -184,7 +184,7 @@ func ruleLines(r *source.ACLRules) []page.Note {
 
 // Path, Title and the following methods implement page.Page.
 func (p *aclPage) Path() string  { return "acl" }
-func (p *aclPage) Title() string { return "Access control" }
+func (p *aclPage) Title() string { return "ACLs" }
 
 // Command returns the command that lists the objects of the selected one's kind.
 func (p *aclPage) Command() string {
@@ -225,8 +225,8 @@ func (p *aclPage) Data(*page.Env) any {
 }
 
 func (p *aclPage) Hints(*page.Env) []ui.Hint {
-	return []ui.Hint{{Action: ui.Open, Label: "rules"}, {Action: ui.Token, Label: "use a token"}, {Action: ui.Find, Label: "filter"},
-		{Action: ui.CopyValue, Label: "copy id"}, {Action: ui.CopyCtl, Label: "command"}}
+	return []ui.Hint{{Action: ui.Open, Label: "rules"}, {Action: ui.Token, Label: "switch token"}, {Action: ui.Find, Label: "filter"},
+		{Action: ui.CopyValue, Label: "copy ID"}, {Action: ui.CopyCtl, Label: "command"}}
 }
 
 func (p *aclPage) Do(env *page.Env, a ui.Action) page.Effect {
@@ -235,7 +235,7 @@ func (p *aclPage) Do(env *page.Env, a ui.Action) page.Effect {
 		case ui.Open:
 			return openRules(env, o)
 		case ui.CopyValue:
-			return page.Effect{Copy: o.ID, CopyLabel: "id"}
+			return page.Effect{Copy: o.ID, CopyLabel: "ID"}
 		case ui.CopyCtl:
 			flag := "-id="
 			if o.Kind == source.Token {
@@ -251,7 +251,7 @@ func (p *aclPage) Do(env *page.Env, a ui.Action) page.Effect {
 // openRules opens the rules of an object on their own page.
 func openRules(env *page.Env, o *source.ACLObject) page.Effect {
 	if env.State.ACL.Rules.Of != o.Path() {
-		return page.Message(ui.Info, "The rules are still being read; press "+env.Keys.Key(ui.Open)+" again.")
+		return page.Message(ui.Info, "Rules are still loading. Press "+env.Keys.Key(ui.Open)+" again.")
 	}
 	var text strings.Builder
 	for _, line := range ruleLines(&env.State.ACL.Rules) {

@@ -43,8 +43,8 @@ func New(open func(path string) (page.Page, error)) page.Page {
 	p.IsProblem = (*clusterRow).hasProblem
 	p.Table = ui.NewTable(func(x *clusterRow) string { return x.kindLabel() + "/" + x.displayName() },
 		ui.Column[clusterRow]{Title: "Name", Cell: func(x *clusterRow) ui.Cell { return ui.Cell{Text: x.contextPrefix + x.displayName()} }},
-		ui.Column[clusterRow]{Title: "What", Drop: 8, Cell: func(x *clusterRow) ui.Cell { return ui.Cell{Text: x.kindLabel()} }},
-		ui.Column[clusterRow]{Title: "In use", Drop: 2, Cell: func(x *clusterRow) ui.Cell {
+		ui.Column[clusterRow]{Title: "Type", Drop: 8, Cell: func(x *clusterRow) ui.Cell { return ui.Cell{Text: x.kindLabel()} }},
+		ui.Column[clusterRow]{Title: "Current", Drop: 2, Cell: func(x *clusterRow) ui.Cell {
 			if x.current && x.context == nil {
 				return ui.Cell{Text: "shown", Level: ui.Passing, Glyph: true} // only one row is the context in use
 			}
@@ -58,9 +58,9 @@ func New(open func(path string) (page.Page, error)) page.Page {
 		ui.Column[clusterRow]{Title: "Members", Drop: 4, Right: true, Cell: (*clusterRow).membersCell},
 		ui.Column[clusterRow]{Title: "Failing", Drop: 1, Right: true, Cell: (*clusterRow).failingChecksCell},
 		ui.Column[clusterRow]{Title: "Version", Drop: 6, Cell: (*clusterRow).versionCell},
-		ui.Column[clusterRow]{Title: "Marks", Drop: 5, Cell: func(x *clusterRow) ui.Cell { return ui.Cell{Text: x.formatModeAndReplication()} }},
+		ui.Column[clusterRow]{Title: "Notes", Drop: 5, Cell: func(x *clusterRow) ui.Cell { return ui.Cell{Text: x.formatModeAndReplication()} }},
 		ui.Column[clusterRow]{Title: "Addresses", Elastic: true, Drop: 9, Max: 80, Cell: func(x *clusterRow) ui.Cell { return ui.Cell{Text: x.formatAddresses()} }},
-		ui.Column[clusterRow]{Title: "From", Drop: 10, Max: 60, Cell: func(x *clusterRow) ui.Cell {
+		ui.Column[clusterRow]{Title: "Source", Drop: 10, Max: 60, Cell: func(x *clusterRow) ui.Cell {
 			if x.context == nil {
 				return ui.Cell{}
 			}
@@ -131,15 +131,15 @@ func (x *clusterRow) reachabilityCell() ui.Cell {
 	case x.state != nil:
 		return roundTripCell(x.state)
 	case s == nil && x.context != nil:
-		return ui.Cell{Text: "asking…", Level: ui.Faint}
+		return ui.Cell{Text: "checking…", Level: ui.Faint}
 	case s == nil:
 		return notSurveyed
 	case s.Problem != nil && s.Problem.Kind == source.Unreachable:
-		return ui.Cell{Text: "does not answer", Level: ui.Critical, Glyph: true}
+		return ui.Cell{Text: "unreachable", Level: ui.Critical, Glyph: true}
 	case s.Problem != nil:
 		return ui.Cell{Text: s.Problem.Text, Level: ui.Critical, Glyph: true}
 	}
-	return ui.Cell{Text: "answers in " + format.Latency(s.Took), Level: ui.Passing, Glyph: true}
+	return ui.Cell{Text: "up, " + format.Latency(s.Took), Level: ui.Passing, Glyph: true}
 }
 
 // surveyCell returns value applied to the last survey, or the reason why it is unknown.
@@ -152,7 +152,7 @@ func (x *clusterRow) surveyCell(problem func(*source.Overview) *source.Problem, 
 		if p.Kind == source.Denied {
 			return ui.Cell{Text: "denied", Level: ui.Warning}
 		}
-		return ui.Cell{Text: "no answer", Level: ui.Warning}
+		return ui.Cell{Text: "no response", Level: ui.Warning}
 	}
 	return value(s)
 }
@@ -250,7 +250,7 @@ func (p *contextsPage) Data(env *page.Env) any {
 }
 
 func (p *contextsPage) Hints(*page.Env) []ui.Hint {
-	return []ui.Hint{{Action: ui.Open, Label: "switch to it"}, {Action: ui.Describe, Label: "failing checks of all"}, {Action: ui.Problems, Label: "problems"},
+	return []ui.Hint{{Action: ui.Open, Label: "switch"}, {Action: ui.Describe, Label: "all failing checks"}, {Action: ui.Problems, Label: "problems"},
 		{Action: ui.Find, Label: "filter"}, {Action: ui.Back, Label: "back"}}
 }
 
@@ -269,7 +269,7 @@ func (p *contextsPage) Do(env *page.Env, a ui.Action) page.Effect {
 		case a != ui.Open:
 			return page.Effect{}
 		case x.current:
-			return page.Message(ui.Info, x.displayName()+" is already in use.")
+			return page.Message(ui.Info, x.displayName()+" is already active.")
 		case x.context != nil:
 			return page.Effect{Switch: &page.Switch{Context: x.context.Name}}
 		}
@@ -293,7 +293,7 @@ type failingChecksPage struct {
 // NewFailing returns the page of the failing checks. open returns the page for a path.
 func NewFailing(open func(path string) (page.Page, error)) page.Page {
 	p := &failingChecksPage{open: open}
-	p.Subject = page.NewSubject("failing checks in any context", "All checks pass wherever an agent answers.", "node:read and service:read")
+	p.Subject = page.NewSubject("failing checks in any context", "All checks are passing in every reachable context.", "node:read and service:read")
 	p.SectionStatus = func(*source.State) source.Status { return source.Status{Phase: source.Ready} }
 	p.Details = func(env *page.Env, c *remoteCheck, d *page.Details) { page.DescribeCheck(env, c.Check, d) }
 	text := func(title string, maxWidth, drop int, value func(*remoteCheck) string) ui.Column[remoteCheck] {
@@ -316,7 +316,7 @@ func (*failingChecksPage) showsSurveys() {}
 func (*failingChecksPage) Unrecorded() {}
 
 func (p *failingChecksPage) Path() string                         { return "contexts/failing" }
-func (p *failingChecksPage) Title() string                        { return "Failing checks of all" }
+func (p *failingChecksPage) Title() string                        { return "All failing checks" }
 func (p *failingChecksPage) Command() string                      { return "ctl dash contexts/failing --once" }
 func (p *failingChecksPage) Interest() source.Interest            { return source.Interest{} }
 func (p *failingChecksPage) Versions(*source.State) (v [4]uint64) { return v }
@@ -357,8 +357,8 @@ func incompleteDataNotes(env *page.Env) []page.Note {
 		}
 	}
 	add(ui.Critical, "no data from: ", unavailable)
-	add(ui.Info, "asking: ", pending)
-	add(ui.Warning, "the worst only of: ", truncated)
+	add(ui.Info, "loading: ", pending)
+	add(ui.Warning, "showing only the worst for: ", truncated)
 	return out
 }
 
@@ -387,7 +387,7 @@ func (p *failingChecksPage) Data(*page.Env) any {
 }
 
 func (p *failingChecksPage) Hints(*page.Env) []ui.Hint {
-	return []ui.Hint{{Action: ui.Open, Label: "go there"}, {Action: ui.Find, Label: "filter"}, {Action: ui.Sort, Label: "sort"}, {Action: ui.CopyValue, Label: "copy output"}, {Action: ui.Back, Label: "back"}}
+	return []ui.Hint{{Action: ui.Open, Label: "open"}, {Action: ui.Find, Label: "filter"}, {Action: ui.Sort, Label: "sort"}, {Action: ui.CopyValue, Label: "copy output"}, {Action: ui.Back, Label: "back"}}
 }
 
 func (p *failingChecksPage) Do(env *page.Env, a ui.Action) page.Effect {

@@ -58,7 +58,7 @@ func TestFailingChecksAreSortedAndNameWhatIsMissing(t *testing.T) {
 	}
 	want := []any{
 		[]string{"b; c", "a"},
-		[]string{"no data from: denied", "asking: slow", "the worst only of: b; c (1 of 9)"},
+		[]string{"no data from: denied", "loading: slow", "showing only the worst for: b; c (1 of 9)"},
 		"ctl dash --context='b; c' 'nodes/$(n)'",
 		&page.Switch{Context: "b; c", Path: "nodes/$(n)"},
 	}

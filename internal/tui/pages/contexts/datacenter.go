@@ -18,9 +18,9 @@ func datacenterHasProblem(d *source.Datacenter) bool {
 // roundTripCell returns the cell with the nearest server's round-trip time.
 func roundTripCell(d *source.Datacenter) ui.Cell {
 	if d.RoundTrip == 0 {
-		return ui.Cell{Text: "does not answer", Level: ui.Critical, Glyph: true}
+		return ui.Cell{Text: "unreachable", Level: ui.Critical, Glyph: true}
 	}
-	return ui.Cell{Text: "answers in " + format.Latency(d.RoundTrip), Level: ui.Passing, Glyph: true}
+	return ui.Cell{Text: "up, " + format.Latency(d.RoundTrip), Level: ui.Passing, Glyph: true}
 }
 
 func datacenterLeaderCell(d *source.Datacenter) ui.Cell {
@@ -51,13 +51,13 @@ func worstDatacenterReplication(d *source.Datacenter) (found *source.Replication
 func summarizeDatacenterReplication(d *source.Datacenter) string {
 	switch c := worstDatacenterReplication(d); {
 	case c == nil && len(d.Replicas) == 1:
-		return "1 copy, up to date"
+		return "1 replica in sync"
 	case c == nil:
-		return strconv.Itoa(len(d.Replicas)) + " copies, up to date"
+		return strconv.Itoa(len(d.Replicas)) + " replicas in sync"
 	case c.Problem != "":
-		return "copy of " + c.What + " fails"
+		return "replication of " + c.What + " failing"
 	default:
-		return "copy of " + c.What + " " + format.Age(c.Lag) + " behind"
+		return "replica of " + c.What + " " + format.Age(c.Lag) + " behind"
 	}
 }
 
@@ -68,23 +68,24 @@ func addDatacenterDetails(dc *source.Datacenter, d *page.Details) {
 		s := &dc.Servers[i]
 		switch {
 		case s.Problem == "":
-			d.AddStatus(ui.Passing, s.Name+" answers at "+s.Address)
+			d.AddStatus(ui.Passing, s.Name+" is reachable at "+s.Address)
 		case s.IsUnreachable():
 			unreachable = true
-			d.AddStatus(ui.Critical, s.Name+" is a member of the WAN pool, but does not answer at "+s.Address+": "+s.Problem)
+			d.AddStatus(ui.Critical, s.Name+" is in the WAN pool, but unreachable at "+s.Address+": "+s.Problem)
 		default:
 			d.AddStatus(ui.Critical, s.Name+" is "+s.Status+": "+s.Problem)
 		}
 	}
 	if unreachable {
-		d.AddText(ui.Info, "Requests use another port than gossip. Open it (TCP) between the servers of both datacenters, or set advertise_addr_wan on those that advertise a private address.")
+		d.AddText(ui.Info, "RPC uses a different port than gossip. Open that TCP port between the servers in both "+
+			"datacenters, or set advertise_addr_wan on servers that advertise a private address.")
 	}
 	if dc.Problem != "" {
 		d.AddStatus(ui.Warning, dc.Problem)
 	}
 	for i := range dc.Replicas {
 		c := &dc.Replicas[i]
-		text := "copy of " + c.What + " from " + c.From + ": "
+		text := "replication of " + c.What + " from " + c.From + ": "
 		switch {
 		case c.Problem != "":
 			text += c.Problem
@@ -95,7 +96,7 @@ func addDatacenterDetails(dc *source.Datacenter, d *page.Details) {
 		case c.Lag >= time.Second:
 			d.AddStatus(ui.Warning, text+format.Age(c.Lag)+" behind")
 		default:
-			d.AddStatus(ui.Passing, text+"up to date")
+			d.AddStatus(ui.Passing, text+"in sync")
 		}
 	}
 }

@@ -103,10 +103,10 @@ func (p *lookupPage) fillTable() {
 }
 
 func (p *lookupPage) promptForQuery(*page.Env) page.Effect {
-	prompt := &ui.InputDialog{Question: "Ask DNS", Hint: "A name, optionally with a type and @server: web.service.consul SRV",
+	prompt := &ui.InputDialog{Question: "DNS lookup", Hint: "Name, with optional type and @server, such as web.service.consul SRV",
 		Validate: func(s string) string {
 			if parseDigArgs(s).Name == "" {
-				return "Enter a name; esc cancels."
+				return "Enter a name, or press esc to cancel."
 			}
 			return ""
 		}}
@@ -158,7 +158,7 @@ func (p *lookupPage) factPairs() []string {
 	if a.Truncated {
 		truncated = "yes"
 	}
-	return []string{"asked", strings.TrimSpace(a.Question.Name + " " + a.Question.Type), "of", a.Server, "answer", a.Code, "took", format.Latency(a.Took),
+	return []string{"query", strings.TrimSpace(a.Question.Name + " " + a.Question.Type), "server", a.Server, "status", a.Code, "time", format.Latency(a.Took),
 		"size", strconv.Itoa(a.Size) + " B", "truncated", truncated}
 }
 
@@ -166,18 +166,18 @@ func (p *lookupPage) factPairs() []string {
 func (p *lookupPage) emptyNotes(env *page.Env) []page.Note {
 	switch {
 	case p.waiting:
-		return []page.Note{page.NewNote(ui.Info, "Asking for "+p.question.Name+"…")}
+		return []page.Note{page.NewNote(ui.Info, "Looking up "+p.question.Name+"…")}
 	case p.err != nil:
-		return []page.Note{page.NewNote(ui.Critical, "No answer for "+p.question.Name+"."), page.NewNote(ui.Faint, p.err.Error()),
-			page.NewNote(ui.None, env.Keys.Key(ui.Retry)+" repeats the query, "+env.Keys.Key(ui.Edit)+" sends another one.")}
+		return []page.Note{page.NewNote(ui.Critical, "Lookup failed for "+p.question.Name+"."), page.NewNote(ui.Faint, p.err.Error()),
+			page.NewNote(ui.None, "Press "+env.Keys.Key(ui.Retry)+" to retry, or "+env.Keys.Key(ui.Edit)+" to edit the query.")}
 	case p.response == nil:
-		return []page.Note{page.NewNote(ui.Info, "Ask the agent's DNS server: press "+env.Keys.Key(ui.Open)+" and type a name."),
-			page.NewNote(ui.Faint, "web.service.consul: the healthy instances of a service."),
-			page.NewNote(ui.Faint, "web.service.consul SRV: the same, with their ports."),
-			page.NewNote(ui.Faint, "node-1.node.consul: the address of a node.")}
+		return []page.Note{page.NewNote(ui.Info, "To query the agent's DNS server, press "+env.Keys.Key(ui.Open)+" and type a name."),
+			page.NewNote(ui.Faint, "web.service.consul: healthy instances of a service"),
+			page.NewNote(ui.Faint, "web.service.consul SRV: healthy instances with their ports"),
+			page.NewNote(ui.Faint, "node-1.node.consul: address of a node")}
 	case p.Table.Total() == 0:
-		return []page.Note{page.NewNote(ui.Info, "The answer is "+p.response.Code+", without records."),
-			page.NewNote(ui.Faint, "A service is in DNS under its name only while an instance passes.")}
+		return []page.Note{page.NewNote(ui.Info, "No records returned ("+p.response.Code+")."),
+			page.NewNote(ui.Faint, "A service name resolves only if the service has a healthy instance.")}
 	}
 	return nil
 }
@@ -203,9 +203,9 @@ func (p *lookupPage) Sheet(env *page.Env) page.Sheet {
 
 func (p *lookupPage) Hints(*page.Env) []ui.Hint {
 	if p.question.Name == "" {
-		return []ui.Hint{{Action: ui.Open, Label: "ask"}}
+		return []ui.Hint{{Action: ui.Open, Label: "query"}}
 	}
-	return []ui.Hint{{Action: ui.Edit, Label: "ask"}, {Action: ui.Retry, Label: "again"}, {Action: ui.Open, Label: "instance"}, {Action: ui.CopyValue, Label: "copy"}, {Action: ui.CopyCtl, Label: "command"}}
+	return []ui.Hint{{Action: ui.Edit, Label: "query"}, {Action: ui.Retry, Label: "retry"}, {Action: ui.Open, Label: "instance"}, {Action: ui.CopyValue, Label: "copy"}, {Action: ui.CopyCtl, Label: "command"}}
 }
 
 func (p *lookupPage) Do(env *page.Env, a ui.Action) page.Effect {
@@ -237,7 +237,7 @@ func (p *lookupPage) Do(env *page.Env, a ui.Action) page.Effect {
 		if node, id, found := strings.Cut(r.Instance, "/"); found {
 			return page.Effect{Open: p.newInstancePage(name, node, id)}
 		}
-		return page.Message(ui.Info, "The instance of this record is not known.")
+		return page.Message(ui.Info, "No known service instance matches this record.")
 	case ui.CopyValue:
 		return page.Effect{Copy: r.Data, CopyLabel: "record"}
 	default:

@@ -46,15 +46,15 @@ func promptForCompare(env *page.Env, s subtree) page.Effect {
 				to.key = strings.TrimSpace(key)
 			}
 			if !slices.ContainsFunc(env.Contexts, func(c page.Context) bool { return c.Name == name }) {
-				return to, "There is no context " + name + "."
+				return to, "Unknown context: " + name + "."
 			}
 		}
 		if to.context == "" && to.key == s.key {
-			return to, "Enter another name, or @ and a context; esc cancels."
+			return to, "Enter a different name or @CONTEXT, or press esc to cancel."
 		}
 		return to, ""
 	}
-	prompt := &ui.InputDialog{Question: "Compare " + s.String() + " with", Hint: "Another name or prefix, or @CONTEXT for the same keys in another cluster.", Validate: func(text string) string {
+	prompt := &ui.InputDialog{Question: "Compare " + s.String() + " with", Hint: "Another key or prefix, or @CONTEXT for the same keys in another cluster.", Validate: func(text string) string {
 		_, problem := parse(text)
 		return problem
 	}}
@@ -72,11 +72,11 @@ func promptForCompare(env *page.Env, s subtree) page.Effect {
 func fetchAndShowDiff(a, b keyLocation) page.Effect {
 	return page.Effect{Fetch: &page.Fetch{Label: "keys", Ranges: []source.KeyRange{a.toRange(), b.toRange()}, Then: func(read [][]source.Key, err error) page.Effect {
 		if err != nil {
-			return page.Message(ui.Critical, "Nothing was compared: "+err.Error())
+			return page.Message(ui.Critical, "Compare failed: "+err.Error())
 		}
 		text, numDiffs := diffKeys(a, b, read[0], read[1])
 		if numDiffs == 0 {
-			return page.Message(ui.Passing, "No difference: "+format.Plural(len(read[0]), "key")+" at "+a.String()+" and "+b.String()+".")
+			return page.Message(ui.Passing, "No differences in "+format.Plural(len(read[0]), "key")+" between "+a.String()+" and "+b.String()+".")
 		}
 		return page.Effect{Open: &diffPage{Page: page.NewOutput(a.String()+" and "+b.String(), text), command: diffCommandLine(a, b)}}
 	}}}
@@ -116,17 +116,17 @@ func diffKeys(a, b keyLocation, keysA, keysB []source.Key) (text string, numDiff
 		default:
 			fmt.Fprintf(&w, "\n%s\n", was.Key)
 			if was.Flags != now.Flags {
-				fmt.Fprintf(&w, "  flags %d and %d\n", was.Flags, now.Flags)
+				fmt.Fprintf(&w, "  flags: %d vs. %d\n", was.Flags, now.Flags)
 			}
 		}
 		numDiffs++
 		if !utf8.Valid(was.Value) || !utf8.Valid(now.Value) {
-			fmt.Fprintf(&w, "  %d and %d bytes that are not text\n", len(was.Value), len(now.Value))
+			fmt.Fprintf(&w, "  binary values: %d vs. %d bytes\n", len(was.Value), len(now.Value))
 			continue
 		}
 		_ = linediff.Write(&w, "  ", string(was.Value), string(now.Value)) // a Builder does not fail
 	}
-	return fmt.Sprintf("%d of %s differ: - is %s, + is %s\n%s", numDiffs, format.Plural(len(values), "key"), a, b, w.String()), numDiffs
+	return fmt.Sprintf("%d of %s changed from %s (-) to %s (+)\n%s", numDiffs, format.Plural(len(values), "key"), a, b, w.String()), numDiffs
 }
 
 // diffPage shows a colored diff.

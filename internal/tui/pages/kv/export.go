@@ -27,23 +27,23 @@ const maxExported = 100_000
 
 // promptForExport prompts for a file name and writes the keys to that file.
 func promptForExport(s subtree) page.Effect {
-	prompt := &ui.InputDialog{Question: "Export " + s.String(), Hint: "A new file in the format of `ctl kv import`, readable only by you:", Validate: func(name string) string {
+	prompt := &ui.InputDialog{Question: "Export " + s.String(), Hint: "Name of a new file, readable only by you, for use with `ctl kv import`:", Validate: func(name string) string {
 		if name == "" {
-			return "Enter a name; esc cancels."
+			return "Enter a file name, or press esc to cancel."
 		}
 		return ""
 	}}
 	prompt.Input.Set(strings.ReplaceAll(strings.Trim(s.key, "/"), "/", "-") + ".json")
 	return page.Effect{Dialog: prompt, Then: func(a ui.DialogResult) page.Effect {
 		if !a.OK {
-			return page.Message(ui.Info, "Nothing was written.")
+			return page.Message(ui.Info, "Canceled.")
 		}
 		return page.Effect{Fetch: &page.Fetch{Label: "keys", Ranges: []source.KeyRange{s.toRange(maxExported)}, Then: func(read [][]source.Key, err error) page.Effect {
 			if err != nil {
-				return page.Message(ui.Critical, "Nothing was written: "+err.Error())
+				return page.Message(ui.Critical, "Export failed: "+err.Error())
 			}
 			if len(read[0]) == 0 {
-				return page.Message(ui.Warning, "There are no longer any keys at "+s.key+"; nothing was written.")
+				return page.Message(ui.Warning, "Nothing to export: no keys left at "+s.key+".")
 			}
 			return writeExport(a.Text, read[0])
 		}}}
@@ -57,11 +57,11 @@ func writeExport(file string, keys []source.Key) page.Effect {
 	}
 	text, err := iostreams.MarshalJSON(out, "", "\t")
 	if err != nil {
-		return page.Message(ui.Critical, "Nothing was written: "+err.Error())
+		return page.Message(ui.Critical, "Export failed: "+err.Error())
 	}
 	return page.Effect{File: &page.File{Name: file, Text: append(text, '\n'), Then: func(_ []byte, err error) page.Effect {
 		if err != nil {
-			return page.Message(ui.Critical, "Not exported: "+err.Error())
+			return page.Message(ui.Critical, "Export failed: "+err.Error())
 		}
 		return page.Message(ui.Passing, format.Plural(len(keys), "key")+" exported to "+file)
 	}}}
@@ -72,23 +72,24 @@ func promptForImport(env *page.Env) page.Effect {
 	if env.ReadOnlyReason != "" {
 		return page.ReadOnlyWarning(env.ReadOnlyReason)
 	}
-	prompt := &ui.InputDialog{Question: "Import keys", Hint: "A file from `ctl kv export` or `consul kv export`. Existing keys are shown before they are overwritten.", Validate: func(name string) string {
+	prompt := &ui.InputDialog{Question: "Import keys", Hint: "A file from `ctl kv export` or `consul kv export`. You will be " +
+		"asked to confirm before any key is overwritten.", Validate: func(name string) string {
 		if name == "" {
-			return "Enter a name; esc cancels."
+			return "Enter a file name, or press esc to cancel."
 		}
 		return ""
 	}}
 	return page.Effect{Dialog: prompt, Then: func(a ui.DialogResult) page.Effect {
 		if !a.OK {
-			return page.Message(ui.Info, "Nothing was done.")
+			return page.Message(ui.Info, "Canceled.")
 		}
 		return page.Effect{File: &page.File{Name: a.Text, Then: func(text []byte, err error) page.Effect {
 			if err != nil {
-				return page.Message(ui.Critical, "Not imported: "+err.Error())
+				return page.Message(ui.Critical, "Import failed: "+err.Error())
 			}
 			keys, err := parseExport(text)
 			if err != nil {
-				return page.Message(ui.Critical, a.Text+": "+err.Error()+"; nothing was written")
+				return page.Message(ui.Critical, a.Text+": "+err.Error()+"; nothing was imported")
 			}
 			return fetchAndConfirmImport(env, a.Text, keys)
 		}}}
@@ -109,17 +110,17 @@ func parseExport(text []byte) ([]exportedKey, error) {
 	for i, k := range keys {
 		switch {
 		case k.Key == "":
-			return nil, fmt.Errorf("entry %d has no key", i+1)
+			return nil, fmt.Errorf("entry %d: missing key", i+1)
 		case seen[k.Key]:
-			return nil, fmt.Errorf("entry %d: the key %s occurs twice", i+1, k.Key)
+			return nil, fmt.Errorf("entry %d: duplicate key %s", i+1, k.Key)
 		}
 		seen[k.Key] = true
 	}
 	switch n := len(keys); {
 	case n == 0:
-		return nil, errors.New("it contains no keys")
+		return nil, errors.New("the file contains no keys")
 	case n > maxKeys:
-		return nil, fmt.Errorf("it contains %d keys, more than the limit of %d: use ctl kv import, which shows its progress", n, maxKeys)
+		return nil, fmt.Errorf("the file contains %d keys, more than the limit of %d: use ctl kv import", n, maxKeys)
 	}
 	return keys, nil
 }
@@ -134,9 +135,9 @@ func annotateJSONError(text []byte, offset int64, err error) error {
 		offset = kind.Offset
 		what := `a list of {"key", "flags", "value"}`
 		if kind.Field != "" {
-			what = "another kind of " + kind.Field
+			what = "a different type for " + kind.Field
 		}
-		err = fmt.Errorf("%s is expected, not %s", what, kind.Value)
+		err = fmt.Errorf("expected %s, got %s", what, kind.Value)
 	}
 	return fmt.Errorf("line %d: %w", lineNumberAt(text, offset), err)
 }
@@ -153,7 +154,7 @@ func fetchAndConfirmImport(env *page.Env, file string, keys []exportedKey) page.
 	}
 	return page.Effect{Fetch: &page.Fetch{Label: "keys", Ranges: ranges, Then: func(read [][]source.Key, err error) page.Effect {
 		if err != nil {
-			return page.Message(ui.Critical, "Nothing was written: "+err.Error())
+			return page.Message(ui.Critical, "Import failed: "+err.Error())
 		}
 		return confirmImport(env, file, keys, read)
 	}}}
@@ -174,15 +175,15 @@ func confirmImport(env *page.Env, file string, keys []exportedKey, existing [][]
 		steps, objects = append(steps, s), append(objects, k.Key)
 	}
 	if len(steps) == 0 {
-		return page.Message(ui.Info, "Nothing to do: "+format.Plural(len(keys), "key")+" of "+file+" already exist with the same values.")
+		return page.Message(ui.Info, "Nothing to do: "+format.Plural(len(keys), "key")+" from "+file+" already up to date.")
 	}
 	impact := []string{format.Plural(len(steps)-len(replaced), "new key")}
 	if len(replaced) > 0 {
 		impact = append(impact, format.Plural(len(replaced), "key")+" overwritten: "+formatFirstKeys(replaced))
 	}
 	if n := len(keys) - len(steps); n > 0 {
-		impact = append(impact, format.Plural(n, "key")+" with the same value already")
+		impact = append(impact, format.Plural(n, "key")+" unchanged")
 	}
-	return page.ConfirmActions(env, "Import", objects, impact, source.WriteKeys{Description: "import " + file, SuccessText: format.Plural(len(steps), "key") + " written from " + file,
+	return page.ConfirmActions(env, "Import", objects, impact, source.WriteKeys{Description: "import " + file, SuccessText: format.Plural(len(steps), "key") + " imported from " + file,
 		CommandLine: shellquote.FormatCommand("kv import", "@"+file), Steps: steps})
 }

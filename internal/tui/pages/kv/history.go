@@ -61,7 +61,7 @@ func describeVersionChange(before, v *source.KeyVersion) (text string, lines []s
 		return format.Plural(len(v.Value), "byte"), nil
 	case before.Deleted:
 		text, _ = describeVersionChange(nil, v)
-		return "created again: " + text, nil
+		return "recreated: " + text, nil
 	case isShortText(before.Value) && isShortText(v.Value):
 		return string(before.Value) + " → " + string(v.Value), nil
 	case !utf8.Valid(before.Value) || !utf8.Valid(v.Value):
@@ -75,7 +75,7 @@ func describeVersionChange(before, v *source.KeyVersion) (text string, lines []s
 		}
 	}
 	if len(lines) == 0 {
-		return "the same value", nil
+		return "value unchanged", nil
 	}
 	return format.Plural(len(lines), "changed line"), lines
 }

@@ -22,7 +22,7 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/shellquote"
 )
 
-var keysSubject = page.NewSubject("keys", "Write one: ctl kv put greeting hello", `key:list on the prefix`)
+var keysSubject = page.NewSubject("keys", "Create one: ctl kv put greeting hello", `key:list on the prefix`)
 
 // treePage is the KV browser: a tree whose levels are read when they are opened, and the selected key's value if there
 // is enough space.
@@ -100,7 +100,7 @@ func (p *treePage) Path() string {
 	}
 	return "kv"
 }
-func (p *treePage) Title() string   { return "Keys" }
+func (p *treePage) Title() string   { return "KV store" }
 func (p *treePage) Command() string { return "ctl kv get -keys -separator=/" }
 
 func (p *treePage) Interest() source.Interest {
@@ -160,7 +160,7 @@ func treeBranchForPrefix(env *page.Env, kv *source.KV, prefix string) ui.Branch 
 	}
 	switch {
 	case l.Phase == source.Failed && l.Problem != nil:
-		b.Note, b.Level = page.JoinNotes(page.ProblemNotes(env, l.Problem, page.NewSubject("keys below "+strconv.Quote(prefix), "", `key:list on "`+prefix+`"`))), ui.Critical
+		b.Note, b.Level = page.JoinNotes(page.ProblemNotes(env, l.Problem, page.NewSubject("keys under "+strconv.Quote(prefix), "", `key:list on "`+prefix+`"`))), ui.Critical
 	case l.Phase == source.Unsupported:
 		b.Note, b.Level = "not supported by this agent", ui.Unknown
 	case len(b.Nodes) > 0:
@@ -179,8 +179,8 @@ func (p *treePage) emptyTreeNotes(env *page.Env) []page.Note {
 	case l == nil:
 		return page.LoadingNotes(env, keysSubject)
 	case len(l.Children) > 0 && p.tree.Len() == 0:
-		return []page.Note{page.NewNote(ui.Info, "No key in an open branch matches."),
-			page.NewNote(ui.Faint, "The filter is “"+p.tree.Filter()+"”; "+env.Keys.Key(ui.Back)+" clears it, enter searches the closed branches, too.")}
+		return []page.Note{page.NewNote(ui.Info, "No matches in the expanded prefixes."),
+			page.NewNote(ui.Faint, "Filtered by “"+p.tree.Filter()+"”. Press "+env.Keys.Key(ui.Back)+" to clear, or enter to search all keys.")}
 	case len(l.Children) > 0:
 		return nil
 	case l.Phase == source.Failed && l.Problem != nil:
@@ -188,7 +188,7 @@ func (p *treePage) emptyTreeNotes(env *page.Env) []page.Note {
 	case l.Phase == source.Unsupported:
 		return page.UnsupportedNotes(keysSubject)
 	case l.Phase == source.Ready:
-		return []page.Note{page.NewNote(ui.Info, "There are no keys."), page.NewNote(ui.Faint, keysSubject.EmptyHint+", or "+env.Keys.Key(ui.New)+" here")}
+		return []page.Note{page.NewNote(ui.Info, "No keys."), page.NewNote(ui.Faint, keysSubject.EmptyHint+", or press "+env.Keys.Key(ui.New)+" here")}
 	}
 	return page.LoadingNotes(env, keysSubject)
 }
@@ -214,9 +214,9 @@ func (p *treePage) addSelectionDetails(env *page.Env, d *page.Details) {
 	}
 	d.SetTitle(n.ID)
 	if n.Branch {
-		text := "a prefix: " + env.Keys.Key(ui.Open) + " shows the keys below it"
+		text := "prefix: press " + env.Keys.Key(ui.Open) + " to expand"
 		if l := env.State.KV.Levels[n.ID]; l != nil && l.Phase == source.Ready {
-			text = "a prefix with " + format.Plural(len(l.Children), "key") + " or further prefixes"
+			text = "prefix with " + format.Plural(len(l.Children), "item")
 		}
 		d.AddText(ui.Faint, text)
 		return
@@ -244,7 +244,7 @@ func missingValueNotes(env *page.Env, k *source.Key, key string) []page.Note {
 	case k.Phase == source.Unsupported:
 		return page.UnsupportedNotes(about)
 	}
-	return []page.Note{page.NewNote(ui.Warning, "The key "+key+" does not exist."), page.NewNote(ui.Faint, env.Keys.Key(ui.Edit)+" writes it.")}
+	return []page.Note{page.NewNote(ui.Warning, "Key "+key+" does not exist."), page.NewNote(ui.Faint, "Press "+env.Keys.Key(ui.Edit)+" to create it.")}
 }
 
 func keyFacts(env *page.Env, k *source.Key) []string {
@@ -381,7 +381,7 @@ func (p *treePage) doPrefixAction(env *page.Env, a ui.Action, prefix string) pag
 	case ui.CopyCtl:
 		return page.Effect{Copy: shellquote.FormatCommand("kv get -recurse", prefix), CopyLabel: "command"}
 	case ui.Edit:
-		return page.Message(ui.Info, prefix+" is a prefix: "+env.Keys.Key(ui.New)+" creates a key below it.")
+		return page.Message(ui.Info, prefix+" is a prefix. Press "+env.Keys.Key(ui.New)+" to create a key under it.")
 	case ui.Delete:
 		return fetchAndConfirmDelete(env, []subtree{{prefix, true}}, nil)
 	default: // not used
@@ -394,19 +394,19 @@ func promptForNewKey(env *page.Env, prefix string) page.Effect {
 	if env.ReadOnlyReason != "" {
 		return page.ReadOnlyWarning(env.ReadOnlyReason)
 	}
-	prompt := &ui.InputDialog{Question: "New key", Hint: "Its value is then entered in your editor.", Validate: func(s string) string {
+	prompt := &ui.InputDialog{Question: "New key", Hint: "Enter a name. Your editor then opens for the value.", Validate: func(s string) string {
 		switch {
 		case s == "":
-			return "Enter a name; esc cancels."
+			return "Enter a name, or press esc to cancel."
 		case strings.HasPrefix(s, "/"):
-			return "A key does not begin with a slash."
+			return "A key cannot start with a slash."
 		}
 		return ""
 	}}
 	prompt.Input.Set(prefix)
 	return page.Effect{Dialog: prompt, Then: func(a ui.DialogResult) page.Effect {
 		if !a.OK {
-			return page.Message(ui.Info, "Nothing was done.")
+			return page.Message(ui.Info, "Canceled.")
 		}
 		return editKey(source.Key{Key: a.Text}, nil)
 	}}
@@ -421,7 +421,7 @@ func doKeyAction(env *page.Env, a ui.Action, key string) page.Effect {
 		return page.Effect{Copy: shellquote.FormatCommand("kv get", key), CopyLabel: "command"}
 	case ui.CopyValue, ui.ShowJSON, ui.ShowYAML, ui.Describe, ui.Edit, ui.Delete, ui.Unlock:
 		if !known {
-			return page.Message(ui.Info, "The value of "+key+" is not known yet.")
+			return page.Message(ui.Info, "The value of "+key+" has not loaded yet.")
 		}
 	default: // not used
 	}
@@ -441,9 +441,9 @@ func doKeyAction(env *page.Env, a ui.Action, key string) page.Effect {
 		if env.ReadOnlyReason != "" {
 			return page.ReadOnlyWarning(env.ReadOnlyReason)
 		}
-		impact := []string{strconv.Itoa(len(k.Value)) + " bytes, last changed at index " + format.NumberCell(k.ModifyIndex).Text + "; only if it has not been changed meanwhile"}
+		impact := []string{strconv.Itoa(len(k.Value)) + " bytes, last modified at index " + format.NumberCell(k.ModifyIndex).Text + "; fails if the key has changed since then"}
 		if k.Session != "" {
-			impact = append(impact, "the lock is deleted, too: held by "+sessions.DescribeHolder(env, k.Session, key))
+			impact = append(impact, "also deletes the lock held by "+sessions.DescribeHolder(env, k.Session, key))
 		}
 		return page.ConfirmActions(env, "Delete key", []string{key}, impact, source.DeleteKey{Key: key, Index: k.ModifyIndex})
 	default:
@@ -512,9 +512,9 @@ func formatThreeWayDiff(base, theirs source.Key, mine []byte) string {
 		b.WriteString("\n")
 	}
 	if theirs.Found {
-		writeSection("Now, at index "+format.NumberCell(theirs.ModifyIndex).Text+" (+ marks new lines)", theirs.Value, base.Value)
+		writeSection("Current, at index "+format.NumberCell(theirs.ModifyIndex).Text+" (+ marks new lines)", theirs.Value, base.Value)
 	} else {
-		b.WriteString("Now\n    (deleted)\n\n")
+		b.WriteString("Current\n    (deleted)\n\n")
 	}
 	writeSection("Yours (+ marks new lines)", mine, base.Value)
 	writeSection("Original, at index "+format.NumberCell(base.ModifyIndex).Text, base.Value, base.Value)
@@ -548,9 +548,9 @@ func (p *conflictPage) Sheet(*page.Env) page.Sheet {
 }
 
 func (p *conflictPage) View(env *page.Env, width, height int) []string {
-	lines := format.LimitLines(page.DrawNotes(env.Theme, []page.Note{page.NewNote(ui.Critical, "Another client changed "+p.base.Key+" while you edited it. Nothing was written; your text is kept."),
-		page.NewNote(ui.None, env.Keys.Key(ui.Edit)+" edits your text again, based on the current value · "+env.Keys.Key(ui.Delete)+
-			" overwrites it with yours · "+env.Keys.Key(ui.Back)+" keeps the current value")}, width), height/2)
+	lines := format.LimitLines(page.DrawNotes(env.Theme, []page.Note{page.NewNote(ui.Critical, "Another client changed "+p.base.Key+" while you were editing. Nothing was written, and your draft was kept."),
+		page.NewNote(ui.None, env.Keys.Key(ui.Edit)+" edit your draft again · "+env.Keys.Key(ui.Delete)+
+			" overwrite the current value · "+env.Keys.Key(ui.Back)+" keep the current value")}, width), height/2)
 	p.y = len(lines)
 	return append(lines, p.viewer.View(env.Theme, width, height-len(lines))...)
 }
@@ -566,10 +566,10 @@ func (p *conflictPage) Do(env *page.Env, a ui.Action) page.Effect {
 		e.Back = true
 		return e
 	case ui.CopyValue:
-		return page.Effect{Copy: string(p.mine), CopyLabel: "your text"}
+		return page.Effect{Copy: string(p.mine), CopyLabel: "your draft"}
 	case ui.Delete:
 		action := source.PutKey{Key: p.base.Key, Value: p.mine, Flags: p.theirs.Flags, Index: p.theirs.ModifyIndex}
-		e := page.ConfirmActions(env, "Overwrite key", []string{p.base.Key}, []string{"the value written at index " + format.NumberCell(p.theirs.ModifyIndex).Text + " is lost"}, action)
+		e := page.ConfirmActions(env, "Overwrite key", []string{p.base.Key}, []string{"the value written at index " + format.NumberCell(p.theirs.ModifyIndex).Text + " will be lost"}, action)
 		then := e.Then
 		e.Then = func(ans ui.DialogResult) page.Effect {
 			out := then(ans)
@@ -659,7 +659,7 @@ func (p *keyPage) Do(env *page.Env, a ui.Action) page.Effect {
 	if a == ui.Wide {
 		p.format = (p.format + 1) % 3
 		p.updateViewer(&env.State.Key)
-		return page.Message(ui.Info, [...]string{"Unchanged.", "Indented if it is JSON.", "As bytes."}[p.format])
+		return page.Message(ui.Info, [...]string{"Format: raw text.", "Format: indented JSON.", "Format: hex."}[p.format])
 	}
 	if session := p.lock.holderSessionID(p.key); a == ui.Open && session != "" {
 		return page.Effect{Open: sessions.New(session, NewKey)}

@@ -26,7 +26,7 @@ type subtree struct {
 
 func (s subtree) String() string {
 	if s.isPrefix {
-		return "all below " + s.key
+		return "keys under " + s.key
 	}
 	return s.key
 }
@@ -69,15 +69,15 @@ func (t copyOperation) actionVerb() string {
 
 // promptForTarget prompts for the new name, then reads the source and target keys.
 func (t copyOperation) promptForTarget(env *page.Env) page.Effect {
-	hint := "The other name. You will see first what is there already."
+	hint := "New key name. You will be asked to confirm before any key is overwritten."
 	if t.from.isPrefix {
-		hint = "The prefix that stands in its place, most often ending in a slash. You will see first what is there already."
+		hint = "New prefix, usually ending in a slash. You will be asked to confirm before any key is overwritten."
 	}
 	prompt := &ui.InputDialog{Question: t.actionVerb() + " " + t.from.String() + " to", Hint: hint, Validate: t.validateTarget}
 	prompt.Input.Set(t.from.key)
 	return page.Effect{Dialog: prompt, Then: func(a ui.DialogResult) page.Effect {
 		if !a.OK {
-			return page.Message(ui.Info, "Nothing was done.")
+			return page.Message(ui.Info, "Canceled.")
 		}
 		t.to = a.Text
 		return page.Effect{Fetch: &page.Fetch{Label: "keys", Ranges: []source.KeyRange{t.from.toRange(maxKeys), subtree{t.to, t.from.isPrefix}.toRange(maxKeys)},
@@ -94,13 +94,13 @@ func (t copyOperation) promptForTarget(env *page.Env) page.Effect {
 func (t copyOperation) validateTarget(to string) string {
 	switch from := t.from.key; {
 	case to == "":
-		return "Enter a name; esc cancels."
+		return "Enter a name, or press esc to cancel."
 	case strings.HasPrefix(to, "/"):
-		return "A key does not begin with a slash."
+		return "A key cannot start with a slash."
 	case to == from:
-		return "This is already its name; esc cancels."
+		return "Enter a different name, or press esc to cancel."
 	case t.from.isPrefix && (strings.HasPrefix(to, from) || strings.HasPrefix(from, to)):
-		return "One prefix contains the other: move the keys to a third prefix first."
+		return "The prefixes overlap. Move the keys to a temporary prefix first."
 	}
 	return ""
 }
@@ -108,23 +108,23 @@ func (t copyOperation) validateTarget(to string) string {
 // confirmPlan prompts for confirmation, listing the full impact.
 func (t copyOperation) confirmPlan(env *page.Env, sources, existing []source.Key) page.Effect {
 	if len(sources) == 0 {
-		return page.Message(ui.Warning, "There are no longer any keys at "+t.from.key+"; nothing was done.")
+		return page.Message(ui.Warning, "Nothing to do: no keys left at "+t.from.key+".")
 	}
 	p := t.buildPlan(sources, existing)
 	if len(p.steps) == 0 {
-		return page.Message(ui.Info, "Nothing to do: "+format.Plural(p.same, "key")+" at "+t.to+" already, with the same values.")
+		return page.Message(ui.Info, "Nothing to do: "+format.Plural(p.same, "key")+" at "+t.to+" already up to date.")
 	}
 	impact := []string{format.Plural(len(sources), "key") + ", " + formatByteSize(p.bytes)}
 	if p.same > 0 {
-		impact = append(impact, format.Plural(p.same, "key")+" with the same value already")
+		impact = append(impact, format.Plural(p.same, "key")+" unchanged")
 	}
 	if len(p.overwritten) > 0 {
 		impact = append(impact, format.Plural(len(p.overwritten), "key")+" overwritten: "+formatFirstKeys(p.overwritten))
 	}
 	if p.locked > 0 && t.move {
-		impact = append(impact, format.Plural(p.locked, "key")+" locked by a session, which loses the lock")
+		impact = append(impact, format.Plural(p.locked, "key")+" locked by a session; the lock will be lost")
 	}
-	impact = append(impact, "keys are written one by one; it stops at the first one that has been changed meanwhile")
+	impact = append(impact, "writes keys one at a time and stops if another client has changed one")
 	to, done := " to "+t.to, "copied"
 	if t.move {
 		done = "renamed"
@@ -265,13 +265,13 @@ func confirmDelete(env *page.Env, targets []subtree, existing [][]source.Key, un
 		}
 	}
 	if count == 0 {
-		return page.Message(ui.Warning, "There are no longer any keys at "+targets[0].key+"; nothing was done.")
+		return page.Message(ui.Warning, "Nothing to delete: no keys left at "+targets[0].key+".")
 	}
-	impact = append(impact, format.Plural(count, "key")+" in all; not if that has changed meanwhile")
+	impact = append(impact, format.Plural(count, "key")+" in total; fails if the count changes")
 	if len(examples) > 0 {
 		impact = append(impact, formatFirstKeys(examples))
 	}
-	verb := "Delete all keys below"
+	verb := "Delete prefix"
 	if len(targets) > 1 || !targets[0].isPrefix {
 		verb = "Delete"
 	}

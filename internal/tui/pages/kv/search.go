@@ -21,11 +21,11 @@ func (p *treePage) Search(*page.Env) page.Effect {
 	if f.IsEmpty() {
 		return page.Effect{}
 	}
-	return page.Effect{Fetch: &page.Fetch{Label: "the names of all keys", Ranges: []source.KeyRange{{Recurse: true, NamesOnly: true}},
+	return page.Effect{Fetch: &page.Fetch{Label: "all key names", Ranges: []source.KeyRange{{Recurse: true, NamesOnly: true}},
 		Then: func(read [][]source.Key, err error) page.Effect {
 			switch {
 			case err != nil:
-				return page.Message(ui.Critical, "Closed branches were not searched: "+err.Error())
+				return page.Message(ui.Critical, "Could not search collapsed prefixes: "+err.Error())
 			case p.tree.Filter() != text:
 				return page.Effect{} // the filter has changed meanwhile
 			}
@@ -58,7 +58,7 @@ func matchingPaths(f ui.Filter, all []source.Key) []string {
 // too.
 func (p *treePage) revealMatches(found []string) page.Effect {
 	if len(found) == 0 {
-		return page.Message(ui.Info, "No key matches.")
+		return page.Message(ui.Info, "No matching keys.")
 	}
 	opened := map[string]bool{}
 	shown := 0
@@ -78,7 +78,7 @@ func (p *treePage) revealMatches(found []string) page.Effect {
 		p.tree.Toggle(found[0])
 	}
 	if shown < len(found) {
-		return page.Message(ui.Info, strconv.Itoa(len(found))+" matches; the branches of the first "+strconv.Itoa(shown)+" are open.")
+		return page.Message(ui.Info, strconv.Itoa(len(found))+" matches; expanded the first "+strconv.Itoa(shown)+".")
 	}
 	return page.Effect{}
 }

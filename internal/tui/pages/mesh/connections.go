@@ -78,31 +78,31 @@ func (c *connection) describeDecision() string {
 	}
 	of := ""
 	if c.Peer != "" {
-		of = " of the cluster " + c.Peer
+		of = " in peer " + c.Peer
 	}
-	from, to, verb := c.From+of, c.To, " may call "
+	from, to, verb := c.From+of, c.To, " can connect to "
 	if c.Result == api.IntentionDeny {
-		verb = " may not call "
+		verb = " cannot connect to "
 	}
 	if c.From == source.AllServices {
 		from = "All " + services + of
 		if c.Result == api.IntentionDeny {
-			from, verb = "No "+strings.TrimSuffix(services, "s")+of, " may call "
+			from, verb = "No "+strings.TrimSuffix(services, "s")+of, " can connect to "
 		}
 	}
 	if c.To == source.AllServices {
 		to = "all " + services
 		if c.Result == api.IntentionDeny {
-			to, verb = "any "+strings.TrimSuffix(services, "s"), " may not call "
+			to, verb = "any "+strings.TrimSuffix(services, "s"), " cannot connect to "
 		}
 	}
 	switch {
 	case c.Result != "":
 		return from + verb + to + "."
 	case c.Intention == nil:
-		return from + verb + to + " if the default of the cluster allows it."
+		return from + verb + to + " if the cluster's default policy allows it."
 	}
-	return from + verb + to + " with the requests that the permissions of the intention allow."
+	return from + verb + to + ", subject to the intention's L7 permissions."
 }
 
 // decidedBy returns the name of the matching intention, or "default".

@@ -29,29 +29,29 @@ func TestConnectionDecisions(t *testing.T) {
 		byDefault string
 		want      []string
 	}{
-		{"only a default", nil, api.IntentionAllow, []string{"All services may call db.", "db may call all services."}},
-		{"default deny", nil, api.IntentionDeny, []string{"No service may call db.", "db may not call any service."}},
-		{"unknown default", nil, "", []string{"All services may call db if the default of the cluster allows it.", "db may call all services if the default of the cluster allows it."}},
+		{"only a default", nil, api.IntentionAllow, []string{"All services can connect to db.", "db can connect to all services."}},
+		{"default deny", nil, api.IntentionDeny, []string{"No service can connect to db.", "db cannot connect to any service."}},
+		{"unknown default", nil, "", []string{"All services can connect to db if the cluster's default policy allows it.", "db can connect to all services if the cluster's default policy allows it."}},
 		{
 			"an intention for all sources hides those of lower precedence",
 			[]*source.MeshObject{newIntention("web => db", api.IntentionAllow, 9), newIntention("* => db", api.IntentionDeny, 8), newIntention("api => *", api.IntentionAllow, 6), newIntention("* => *", api.IntentionAllow, 5)},
 			api.IntentionDeny,
-			[]string{"web may call db.", "No other service may call db.", "db may call all services."},
+			[]string{"web can connect to db.", "No other service can connect to db.", "db can connect to all services."},
 		},
 		{
 			"permissions",
 			[]*source.MeshObject{newIntention("web => db", "", 9), newIntention("db => api", api.IntentionDeny, 9)},
 			api.IntentionAllow,
 			[]string{
-				"web may call db with the requests that the permissions of the intention allow.", "All other services may call db.",
-				"db may not call api.", "db may call all other services.",
+				"web can connect to db, subject to the intention's L7 permissions.", "All other services can connect to db.",
+				"db cannot connect to api.", "db can connect to all other services.",
 			},
 		},
 		{
 			"services of another cluster",
 			[]*source.MeshObject{newIntention("web@east => db", api.IntentionAllow, 9), newIntention("*@east => db", api.IntentionDeny, 8), newIntention("db@east => api", api.IntentionDeny, 9)},
 			api.IntentionDeny,
-			[]string{"web of the cluster east may call db.", "No other service of the cluster east may call db.", "No other service may call db.", "db may not call any service."},
+			[]string{"web in peer east can connect to db.", "No other service in peer east can connect to db.", "No other service can connect to db.", "db cannot connect to any service."},
 		},
 	} {
 		t.Run(c.name, func(t *testing.T) {

@@ -29,7 +29,7 @@ func New(service string) page.Page {
 	p.Table = ui.NewTable(func(o *source.MeshObject) string { return o.Kind + "/" + o.Name },
 		ui.Column[source.MeshObject]{Title: "Kind", Cell: func(o *source.MeshObject) ui.Cell { return ui.Cell{Text: o.Kind} }},
 		ui.Column[source.MeshObject]{Title: "Name", Max: 80, Cell: func(o *source.MeshObject) ui.Cell { return ui.Cell{Text: o.Name} }},
-		ui.Column[source.MeshObject]{Title: "Calls", Drop: 1, Cell: func(o *source.MeshObject) ui.Cell {
+		ui.Column[source.MeshObject]{Title: "Traffic", Drop: 1, Cell: func(o *source.MeshObject) ui.Cell {
 			if o.Intention == nil {
 				return ui.Cell{}
 			}
@@ -41,7 +41,7 @@ func New(service string) page.Page {
 			}
 			return ui.Cell{Text: strconv.Itoa(o.Intention.Precedence)}
 		}},
-		ui.Column[source.MeshObject]{Title: "Contents", Drop: 2, Elastic: true, Max: 200, Cell: func(o *source.MeshObject) ui.Cell { return ui.Cell{Text: o.Summary} }},
+		ui.Column[source.MeshObject]{Title: "Summary", Drop: 2, Elastic: true, Max: 200, Cell: func(o *source.MeshObject) ui.Cell { return ui.Cell{Text: o.Summary} }},
 	)
 	return p
 }
@@ -58,10 +58,10 @@ func meshFacts(env *page.Env) []string {
 			denied++
 		}
 	}
-	out := []string{"intentions", strconv.Itoa(len(m.Intentions)), "that deny", strconv.Itoa(denied),
-		"other entries", strconv.Itoa(len(m.Rows) - len(m.Intentions)), "default", decisionCell(m.Default, 0).Text}
+	out := []string{"intentions", strconv.Itoa(len(m.Intentions)), "deny", strconv.Itoa(denied),
+		"config entries", strconv.Itoa(len(m.Rows) - len(m.Intentions)), "default", decisionCell(m.Default, 0).Text}
 	if m.Missing != nil {
-		out = append(out, "not complete", m.Missing.Text)
+		out = append(out, "incomplete", m.Missing.Text)
 	}
 	return out
 }
@@ -117,11 +117,11 @@ func (p *meshPage) Versions(s *source.State) [4]uint64 { return [4]uint64{s.Mesh
 func (*meshPage) Unrecorded() {}
 
 func (p *meshPage) Update(env *page.Env) {
-	empty := "ctl intention create and ctl config write create them"
+	empty := "Create one: ctl intention create, or ctl config write"
 	if missing := env.State.Mesh.Missing; missing != nil {
-		empty = "More cannot be listed: " + missing.Text
+		empty = "The list is incomplete: " + missing.Text
 	}
-	p.Subject = page.NewSubject("intentions and configuration entries", empty, "service:read")
+	p.Subject = page.NewSubject("intentions or config entries", empty, "service:read")
 	p.Table.Set(env.State.Mesh.Rows)
 }
 
@@ -133,7 +133,7 @@ func (p *meshPage) Data(*page.Env) any {
 }
 
 func (p *meshPage) Hints(*page.Env) []ui.Hint {
-	return []ui.Hint{{Action: ui.Open, Label: "calls of the service"}, {Action: ui.ShowYAML, Label: "all settings"}, {Action: ui.Find, Label: "filter"},
+	return []ui.Hint{{Action: ui.Open, Label: "service traffic"}, {Action: ui.ShowYAML, Label: "YAML"}, {Action: ui.Find, Label: "filter"},
 		{Action: ui.CopyCtl, Label: "command"}}
 }
 

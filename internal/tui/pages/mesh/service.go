@@ -24,7 +24,7 @@ type connectionsPage struct {
 
 func newConnectionsPage(service string) page.Page {
 	p := &connectionsPage{service: service}
-	p.Subject = page.NewSubject("calls", "", "service:read")
+	p.Subject = page.NewSubject("connections", "", "service:read")
 	p.SectionStatus, p.Facts, p.FactsMinHeight = p.loadStatus, p.proxyFacts, 10
 	p.IsProblem = func(c *connection) bool {
 		return c.reported != nil && c.reported.Proxies > 0 && c.reported.FirstUnmetCondition() != nil
@@ -38,7 +38,7 @@ func newConnectionsPage(service string) page.Page {
 			service = "all services"
 		}
 		if peer != "" {
-			service += " of " + peer
+			service += " in peer " + peer
 		}
 		return ui.Cell{Text: service}
 	}
@@ -46,7 +46,7 @@ func newConnectionsPage(service string) page.Page {
 		ui.Column[connection]{Title: "From", Max: 60, Cell: func(c *connection) ui.Cell { return name(c.From, c.Peer, c.others) }},
 		ui.Column[connection]{Title: "To", Max: 60, Cell: func(c *connection) ui.Cell { return name(c.To, c.destinationPeer(), c.others) }},
 		ui.Column[connection]{Title: "Upstream", Drop: 2, Max: 60, Cell: (*connection).upstreamCell},
-		ui.Column[connection]{Title: "Calls", Cell: (*connection).resultCell},
+		ui.Column[connection]{Title: "Traffic", Cell: (*connection).resultCell},
 		ui.Column[connection]{Title: "Reason", Drop: 1, Max: 100, Elastic: true, Cell: func(c *connection) ui.Cell { return ui.Cell{Text: c.explainResult()} }},
 	)
 	return p
@@ -153,7 +153,7 @@ func (p *connectionsPage) addConnectionDetails(env *page.Env, c *connection, d *
 		name := cmp.Or(c.reported.Upstream, c.To)
 		if chain := env.State.Mesh.Topology.Chains[name]; chain != nil && c.destinationPeer() == "" {
 			d.AddText(ui.None, "")
-			d.AddText(ui.None, "Calls to "+name+" ("+chain.Protocol+") go to")
+			d.AddText(ui.None, "Traffic to "+name+" ("+chain.Protocol+") is routed to")
 			addDiscoveryChain(chain, d)
 		}
 	}
@@ -179,7 +179,7 @@ func addDiscoveryChain(c *source.Chain, d *page.Details) {
 			level := ui.Critical
 			for i, t := range s.Targets {
 				if i > 0 {
-					text += "; if unhealthy, "
+					text += "; fails over to "
 				}
 				text += formatTarget(t)
 				if t.Healthy > 0 || t.Datacenter+t.Peer != "" && level == ui.Critical {
@@ -199,7 +199,7 @@ func formatTarget(t source.Target) string {
 	}
 	switch {
 	case t.Peer != "":
-		return text + " in the cluster " + t.Peer
+		return text + " in peer " + t.Peer
 	case t.Datacenter != "":
 		return text + " in datacenter " + t.Datacenter
 	case t.Problem != "":
@@ -235,7 +235,7 @@ func (p *connectionsPage) proxyFacts(env *page.Env) []string {
 
 // Path, Title and the following methods implement page.Page.
 func (p *connectionsPage) Path() string  { return "mesh/" + p.service }
-func (p *connectionsPage) Title() string { return "Calls to and from " + p.service }
+func (p *connectionsPage) Title() string { return "Traffic for " + p.service }
 
 // Command returns the command that explains the selected connection, or lists the intentions whose destination is the
 // service.
@@ -298,7 +298,7 @@ func (p *connectionsPage) Do(env *page.Env, a ui.Action) page.Effect {
 				other = c.To
 			}
 			if other == source.AllServices || c.Peer+c.destinationPeer() != "" {
-				return page.Message(ui.Info, "Select a call with a service of this cluster to open its calls.")
+				return page.Message(ui.Info, "Select a row with a service in this cluster to view its traffic.")
 			}
 			return page.Effect{Open: newConnectionsPage(other)}
 		case ui.CopyCtl:

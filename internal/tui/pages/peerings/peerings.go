@@ -30,7 +30,7 @@ func New(path string, open func(path string) (page.Page, error)) page.Page {
 		return newSharedServicesPage(peer, open)
 	}
 	p := &peeringsPage{open: open}
-	p.Subject = page.NewSubject("connections to other clusters", "ctl peering generate-token creates one.", "peering:read")
+	p.Subject = page.NewSubject("cluster peerings", "Create one: ctl peering generate-token", "peering:read")
 	p.SectionStatus = func(s *source.State) source.Status { return s.Peerings.Status }
 	p.IsProblem = func(r *source.Peering) bool { return peeringSeverity(r) == ui.Critical }
 	p.Details = addPeeringDetails
@@ -64,15 +64,15 @@ func peeringSeverity(r *source.Peering) ui.Level {
 
 // addPeeringDetails adds a peering's state with its reason, and the shared services.
 func addPeeringDetails(env *page.Env, r *source.Peering, d *page.Details) {
-	d.SetTitle("cluster " + r.Name)
+	d.SetTitle("peer " + r.Name)
 	text := r.State
 	switch r.State {
 	case "PENDING":
-		text += ": the other cluster has not used the peering token yet"
+		text += ": the peer has not used the peering token yet"
 	case "FAILING":
-		text += ": there is no connection. The log of the leader contains the reason"
+		text += ": not connected. Check the leader's log for the cause"
 	case "TERMINATED":
-		text += ": the other cluster has ended the connection"
+		text += ": the peer ended the peering"
 	}
 	d.AddStatus(peeringSeverity(r), text)
 	last := ""

@@ -28,7 +28,7 @@ type sharedServicesPage struct {
 
 func newSharedServicesPage(peer string, open func(path string) (page.Page, error)) page.Page {
 	p := &sharedServicesPage{peer: peer, open: open}
-	p.Subject = page.NewSubject("services shared with "+peer, "ctl services export exports one.", "peering:read")
+	p.Subject = page.NewSubject("services shared with "+peer, "Export one: ctl services export", "peering:read")
 	p.SectionStatus = func(s *source.State) source.Status { return s.Peerings.Status }
 	p.Table = ui.NewTable(func(r *sharedService) string { return r.Direction + "/" + r.Service },
 		ui.Column[sharedService]{Title: "Service", Max: 80, Cell: func(r *sharedService) ui.Cell { return ui.Cell{Text: r.Service} }},
@@ -110,7 +110,7 @@ type instancesPage struct {
 
 func newImportedInstancesPage(peer, service string) page.Page {
 	p := &instancesPage{peer: peer, service: service}
-	p.Subject = page.NewSubject("instances of "+service+" in "+peer, "The other cluster exports no service with this name.", "service:write for any service")
+	p.Subject = page.NewSubject("instances of "+service+" in "+peer, "The peer does not export a service with this name.", "service:write for any service")
 	p.SectionStatus = p.loadStatus
 	p.IsProblem = func(r *importedInstance) bool { return r.Health != api.Passing }
 	p.Details = func(env *page.Env, r *importedInstance, d *page.Details) {

@@ -39,7 +39,7 @@ func describeLockHolder(env *page.Env, s *source.Session, l source.Lock) string 
 }
 
 // holderNotStoppedWarning appears in every dialog: the holder of a broken lock continues until it notices.
-const holderNotStoppedWarning = "the holder is not stopped: it may work on until it notices"
+const holderNotStoppedWarning = "the holder is not stopped and may keep running until it notices"
 
 // ConfirmDestroy prompts for confirmation and destroys sessions with all their locks.
 func ConfirmDestroy(env *page.Env, sessions ...*source.Session) page.Effect {
@@ -56,20 +56,20 @@ func ConfirmDestroy(env *page.Env, sessions ...*source.Session) page.Effect {
 		}
 		effects = append(effects, describeDestroyImpact(s))
 	}
-	return page.ConfirmActions(env, "End session", names, append(effects, holderNotStoppedWarning), actions...)
+	return page.ConfirmActions(env, "Destroy session", names, append(effects, holderNotStoppedWarning), actions...)
 }
 
 // describeDestroyImpact describes how destroying a session affects its keys.
 func describeDestroyImpact(s *source.Session) string {
-	text := "the keys that it has locked are " + describeDestroyBehavior(s)
+	text := "its locked keys will be " + describeDestroyBehavior(s)
 	switch {
 	case s.LocksKnown && len(s.Locks) == 0:
-		return s.Title() + " holds no lock"
+		return s.Title() + " holds no locks"
 	case len(s.Locks) == 1:
-		text = "the key is " + describeDestroyBehavior(s)
+		text = "the key will be " + describeDestroyBehavior(s)
 	}
 	if d := effectiveLockDelay(s); d > 0 {
-		text += ", and cannot be locked again for " + format.Age(d)
+		text += " and cannot be locked again for " + format.Age(d)
 	}
 	return text
 }
@@ -83,9 +83,9 @@ func ConfirmBreakLock(env *page.Env, s *source.Session, key string) page.Effect 
 	l, _ := s.FindLock(key)
 	effects, action := []string{describeLockHolder(env, s, l)}, source.Action(source.DestroySession{ID: s.ID})
 	if len(s.Locks) < 2 {
-		effects = append(effects, "the session ends", describeDestroyImpact(s))
+		effects = append(effects, "the session will be destroyed", describeDestroyImpact(s))
 	} else {
-		effects = append(effects, "the key is unlocked, and can be locked again immediately", "the session keeps "+format.Plural(len(s.Locks)-1, "other lock"))
+		effects = append(effects, "the key will be unlocked and can be locked again immediately", "the session keeps "+format.Plural(len(s.Locks)-1, "other lock"))
 		action = source.ReleaseLock{Key: key, Session: s.ID}
 	}
 	return page.ConfirmActions(env, "Break lock", []string{key}, append(effects, holderNotStoppedWarning), action)
@@ -111,7 +111,7 @@ func ConfirmBreakLockByID(env *page.Env, id, key string) page.Effect {
 	}
 	s := env.State.Sessions.Find(id)
 	if s == nil {
-		return page.Message(ui.Info, "The session that holds the lock of "+key+" is not known yet.")
+		return page.Message(ui.Info, "The session holding the lock on "+key+" has not loaded yet.")
 	}
 	return ConfirmBreakLock(env, s, key)
 }

@@ -23,7 +23,7 @@ type sessionsPage struct {
 // New returns the page, with the session id selected unless it is "". openKey returns the page of a key.
 func New(id string, openKey func(key string) page.Page) page.Page {
 	p := &sessionsPage{openKey: openKey}
-	p.Subject = page.NewSubject("sessions", "A program creates one to lock a key: ctl lock deploy ./deploy.sh", "session:read on the node")
+	p.Subject = page.NewSubject("sessions", "Applications use sessions to lock keys. Try: ctl lock deploy ./deploy.sh", "session:read on the node")
 	p.SectionStatus = func(s *source.State) source.Status { return s.Sessions.Status }
 	p.Facts = func(env *page.Env) []string {
 		locks := 0
@@ -95,23 +95,23 @@ func addSessionDetails(env *page.Env, s *source.Session, d *page.Details) {
 	case !s.LocksKnown:
 		d.AddText(ui.Faint, "This agent does not report which keys a session has locked.")
 	case len(s.Locks) == 0:
-		d.AddText(ui.Faint, "It holds no lock.")
+		d.AddText(ui.Faint, "No locks held.")
 	}
 	for _, l := range s.Locks {
 		d.AddText(ui.None, l.Key+"  locked "+FormatSince(env, l.Since))
 	}
-	invalidation := "when it is destroyed"
+	invalidation := "when destroyed"
 	if len(s.Checks) > 0 {
 		invalidation = "when a check fails: " + strings.Join(s.Checks, ", ")
 	}
 	if s.TTL > 0 {
-		invalidation += "; without a renewal for " + format.Age(s.TTL)
+		invalidation += "; if not renewed for " + format.Age(s.TTL)
 	}
 	created := ""
 	if !s.Created.IsZero() {
 		created = FormatSince(env, s.Created)
 	}
-	d.AddFacts("ends", invalidation, "then", "its keys are "+describeDestroyBehavior(s), "lock-delay", format.Age(effectiveLockDelay(s)), "created", created, "id", s.ID)
+	d.AddFacts("invalidated", invalidation, "then", "its keys are "+describeDestroyBehavior(s), "lock-delay", format.Age(effectiveLockDelay(s)), "created", created, "id", s.ID)
 }
 
 // RequiredPermission implements page.PermissionProvider.
@@ -158,8 +158,8 @@ func (p *sessionsPage) Data(*page.Env) any {
 }
 
 func (p *sessionsPage) Hints(*page.Env) []ui.Hint {
-	return []ui.Hint{{Action: ui.Open, Label: "key"}, {Action: ui.Unlock, Label: "break lock"}, {Action: ui.Delete, Label: "end session"},
-		{Action: ui.Find, Label: "filter"}, {Action: ui.CopyValue, Label: "copy id"}, {Action: ui.CopyCtl, Label: "command"}}
+	return []ui.Hint{{Action: ui.Open, Label: "key"}, {Action: ui.Unlock, Label: "break lock"}, {Action: ui.Delete, Label: "destroy"},
+		{Action: ui.Find, Label: "filter"}, {Action: ui.CopyValue, Label: "copy ID"}, {Action: ui.CopyCtl, Label: "command"}}
 }
 
 func (p *sessionsPage) Do(env *page.Env, a ui.Action) page.Effect {
@@ -177,7 +177,7 @@ func (p *sessionsPage) Do(env *page.Env, a ui.Action) page.Effect {
 		case ui.Delete:
 			return ConfirmDestroy(env, s)
 		case ui.CopyValue:
-			return page.Effect{Copy: s.ID, CopyLabel: "id"}
+			return page.Effect{Copy: s.ID, CopyLabel: "ID"}
 		case ui.CopyCtl:
 			return page.Effect{Copy: p.Command(), CopyLabel: "command"}
 		default: // not used
@@ -192,7 +192,7 @@ func chooseLock(s *source.Session, title string, then func(source.Lock) page.Eff
 	case !s.LocksKnown:
 		return page.Message(ui.Info, "This agent does not report which keys a session has locked.")
 	case len(s.Locks) == 0:
-		return page.Message(ui.Info, s.Title()+" on "+s.Node+" holds no lock.")
+		return page.Message(ui.Info, s.Title()+" on "+s.Node+" holds no locks.")
 	case len(s.Locks) == 1:
 		return then(s.Locks[0])
 	}

@@ -47,9 +47,9 @@ func TestBreakingALockKeepsTheSessionsOtherLocks(t *testing.T) {
 func TestImpactIsNeverUnderstated(t *testing.T) {
 	t.Parallel()
 	for want, s := range map[string]source.Session{
-		"a holds no lock":                         {Name: "a", LocksKnown: true},
-		"the keys that it has locked are deleted": {Behavior: "delete"},
-		"the key is unlocked, and cannot be locked again for 1 min": {
+		"a holds no locks":                {Name: "a", LocksKnown: true},
+		"its locked keys will be deleted": {Behavior: "delete"},
+		"the key will be unlocked and cannot be locked again for 1 min": {
 			Locks: make([]source.Lock, 1), LockDelay: time.Hour,
 		},
 	} {
