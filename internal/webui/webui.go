@@ -97,12 +97,12 @@ func (h *handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	switch {
 	case r.Method != http.MethodGet && r.Method != http.MethodHead:
 		header.Set("Allow", "GET, HEAD")
-		http.Error(w, "The web UI has only pages to read. The API is below /v1/.", http.StatusMethodNotAllowed)
+		http.Error(w, "The web UI only accepts GET and HEAD requests. The HTTP API is available under /v1/.", http.StatusMethodNotAllowed)
 	case r.URL.Path+"/" == h.Path:
 		header.Set("Location", path.Base(h.Path)+"/")
 		w.WriteHeader(http.StatusTemporaryRedirect)
 	case !ok:
-		http.Error(w, "Invalid URL path: paths of the HTTP API start with /v1/, those of the web UI with "+h.Path, http.StatusNotFound)
+		http.Error(w, "Invalid URL path: HTTP API paths start with /v1/ and web UI paths start with "+h.Path, http.StatusNotFound)
 	case h.Dir != "":
 		h.serveCustomUI(w, r, strings.TrimPrefix(r.URL.Path, h.Path))
 	case strings.HasPrefix(relPath, "assets/"):
@@ -137,7 +137,7 @@ func serveAsset(w http.ResponseWriter, r *http.Request, name string) {
 	content, err := dist.ReadFile("dist/" + name + ".gz")
 	if err != nil {
 		w.Header().Set("Cache-Control", "no-store") // an agent of another version may have it
-		http.Error(w, "This version of ctl has no such file. Reload the page.", http.StatusNotFound)
+		http.Error(w, "This file is not part of this version of ctl. Reload the page.", http.StatusNotFound)
 		return
 	}
 	w.Header().Set("Cache-Control", "public, max-age=31536000, immutable")
@@ -166,7 +166,7 @@ func acceptsGzip(acceptEncoding string) bool {
 func gunzip(content []byte) ([]byte, error) {
 	z, err := gzip.NewReader(bytes.NewReader(content))
 	if err != nil {
-		return nil, fmt.Errorf("unpack a file of the web UI: %w", err)
+		return nil, fmt.Errorf("decompress web UI asset: %w", err)
 	}
 	return io.ReadAll(z)
 }

@@ -44,7 +44,7 @@ test('a tab without the shared worker watches changes itself', async (t) => {
   defer(t, proxy.close)
   const page = await (await browser.window(t, {allow: /403/})).newPage()
   await page.goto(`${proxy.url}ui/settings`)
-  await page.getByText('has not loaded the script').waitFor()
+  await page.getByText('shared worker failed to load').waitFor()
   await page.getByRole('link', {name: 'Services'}).click()
   await page.getByRole('row', {name: /^billing/}).waitFor()
 })
@@ -80,7 +80,7 @@ test('an agent is killed and restarted while a key is edited: the text and the l
   await field.fill('written before the failure')
 
   await own.kill()
-  await Promise.all([list, editor].map((page) => page.getByText(/does not respond/).first().waitFor()))
+  await Promise.all([list, editor].map((page) => page.getByText(/Cannot reach the agent/).first().waitFor()))
   assert.deepEqual(await row.boundingBox(), box, 'the message moves the rows')
   await field.fill('written while the agent was away')
   await editor.keyboard.press('ControlOrMeta+s') // fails, and keeps the text
@@ -89,7 +89,7 @@ test('an agent is killed and restarted while a key is edited: the text and the l
   await own.start()
   await own.register([{name: 'after'}])
   await list.getByRole('row', {name: /^after/}).waitFor()
-  await waitUntil('the message to disappear', async () => (await editor.getByText(/Trying again/).count()) === 0)
+  await waitUntil('the message to disappear', async () => (await editor.getByText(/Retrying/).count()) === 0)
   await field.focus()
   await editor.keyboard.press('ControlOrMeta+s')
   await editor.getByText('draft saved').waitFor()
@@ -138,7 +138,7 @@ test('another datacenter has its own permissions, and the footer of every page t
   await window.addInitScript(([name, secret]) => location.protocol === 'http:' && sessionStorage.setItem(name, secret), [`ctl-token ${near.url}/ui/`, reader.SecretID])
   const page = await window.newPage()
   await page.goto(`${near.url}/ui/dc1/services/ledger/instances/box/ledger`)
-  await waitUntil('the operation to be disabled', () => page.locator('button[aria-disabled=true]', {hasText: 'Deregister'}).getAttribute('title').then((why) => why?.includes('your token lacks service "ledger"')))
+  await waitUntil('the operation to be disabled', () => page.locator('button[aria-disabled=true]', {hasText: 'Deregister'}).getAttribute('title').then((why) => why?.includes('your token is missing the rule service "ledger"')))
 
   await page.goto(`${near.url}/ui/near/dns`)
   await page.getByText('connected to near').waitFor()

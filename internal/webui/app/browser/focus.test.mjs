@@ -29,7 +29,7 @@ test('the focus returns from dialogs and pages, and survives the removal of its 
   await page.getByRole('row').nth(2).waitFor({state: 'detached'})
   await waitForFocus(page, 'grid instances old1')
   await pressKeys('Delete', 'Tab', 'Enter')
-  await page.getByText('There is no service retired').waitFor()
+  await page.getByText('Service retired not found').waitFor()
   await waitForFocus(page, 'main')
 
   // The list shows the row from which the page was opened.
@@ -69,7 +69,7 @@ test('shortcuts apply to the row that has the focus, and lists add only what was
   await page.keyboard.type('policy builders') // passes other policies with the same prefix
   await page.keyboard.press('Tab')
   await page.keyboard.press('Enter')
-  assert.equal(await page.getByLabel('Rights from').inputValue(), 'policy builders')
+  assert.equal(await page.getByLabel('Permissions').inputValue(), 'policy builders')
   await page.keyboard.press('Control+Enter')
   await page.getByRole('row', {name: /^keyboard/}).waitFor()
 

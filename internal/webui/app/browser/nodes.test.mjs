@@ -31,17 +31,17 @@ test('a node without an agent is deregistered, one with an agent is not', async 
   const page = await browser.page(t)
   await page.goto(`${agent.url}/ui/dc1/nodes/retired1`)
   await page.getByRole('button', {name: /^Deregister…/}).click()
-  await page.getByRole('dialog').getByText('1 instance on it').waitFor()
+  await page.getByRole('dialog').getByText('1 service instance on this node').waitFor()
   await page.keyboard.press('Enter') // this cannot be undone, so "Cancel" has the focus
   await page.getByRole('dialog').waitFor({state: 'detached'})
   await page.getByRole('button', {name: /^Deregister…/}).click()
   await page.getByRole('dialog').getByRole('button', {name: 'Deregister'}).click()
-  await page.getByText('There is no node retired1').waitFor()
+  await page.getByText('Node retired1 not found').waitFor()
 
   await page.goto(`${agent.url}/ui/dc1/nodes/n1`)
   const button = page.getByRole('button', {name: /^Deregister…/})
   await waitUntil('the button to be disabled', async () => (await button.getAttribute('aria-disabled')) === 'true')
-  assert.match(await button.getAttribute('title'), /is alive and would register it again/)
+  assert.match(await button.getAttribute('title'), /is alive and would register the node again/)
 })
 
 test('DNS shows the records of a name, or why there are none', async (t) => {
@@ -54,12 +54,12 @@ test('DNS shows the records of a name, or why there are none', async (t) => {
   await queryName('billing.service.consul')
   await page.getByRole('cell', {name: '1 1 7001 app1.node.dc1.consul.'}).waitFor()
   await queryName('none.service.consul')
-  await page.getByText('The catalog has no service none.').waitFor()
+  await page.getByText('Service none is not registered.').waitFor()
   await page.getByText(`dig @${agent.address} -p 8600`).waitFor()
   await queryName('billing.service.dc9.consul')
-  await page.getByText('There is no datacenter dc9.').waitFor()
+  await page.getByText('Datacenter dc9 not found.').waitFor()
   await queryName('v9.billing.service.consul')
-  await page.getByText('billing has 2 instances, none with the tag v9.').waitFor()
+  await page.getByText('billing has 2 instances, but none with the tag v9.').waitFor()
   // Escape leaves the field, so that shortcuts work again.
   await page.keyboard.press('Escape')
   await page.keyboard.press('7')

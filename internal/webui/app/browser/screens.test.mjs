@@ -34,7 +34,7 @@ test('hostile names stay text on the pages of what has them', async (t) => {
   await agent.register([{name: '..', node: 'app3', port: 7009}])
   await page.goto(`${agent.url}/ui/dc1/services`)
   await page.getByRole('link', {name: '..', exact: true}).click()
-  await page.getByRole('link', {name: 'Calls'}).click()
+  await page.getByRole('link', {name: 'Topology'}).click()
   await page.reload()
   await page.getByRole('link', {name: 'Instances'}).click()
   await page.getByRole('row', {name: /:7009/}).waitFor()

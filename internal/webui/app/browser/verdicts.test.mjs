@@ -56,7 +56,7 @@ const verdictFromStatus = (j) => (j.Healthy === (j.Status !== 'OK') ? 'contradic
 
 /** The verdict of a screen: red if anything on it is marked critical. */
 const verdictFromScreen = (text, critical) => ({
-  verdict: [critical && 'red', /All checks pass/.test(text) && 'green'].filter(Boolean).join(' and ') || (/Health is unknown/.test(text) ? 'unknown' : 'nothing'), text,
+  verdict: [critical && 'red', /All checks are passing/.test(text) && 'green'].filter(Boolean).join(' and ') || (/Health is unknown/.test(text) ? 'unknown' : 'nothing'), text,
 })
 
 const catalog = ['service', 'node']

@@ -65,7 +65,7 @@ class ErrorBoundary extends Component<{ resetKey: string; children: ComponentChi
   override render() {
     const { error } = this.state;
     return error
-      ? <p class="notice" role="alert">This page has an error: {escapeInvisible(error.message)} <button type="button" onClick={() => this.setState({ error: undefined })}>Try again</button></p>
+      ? <p class="notice" role="alert">Failed to display this page: {escapeInvisible(error.message)} <button type="button" onClick={() => this.setState({ error: undefined })}>Try again</button></p>
       : this.props.children;
   }
 }
@@ -84,7 +84,7 @@ function CurrentScreen() {
       checkPageVersion); // a new ctl version has different file names
   }, [found?.screen, Content, lost]);
   const mountKey = found?.screen.keepMounted ? `${dc}/${found.screen.path}` : `${dc}/${path.join('/')}`;
-  const title = [...(objectName.value ? [objectName.value] : (found?.args ?? []).filter(Boolean)).map(escapeInvisible), found?.screen.title ?? 'Unknown page'].join(' · ');
+  const title = [...(objectName.value ? [objectName.value] : (found?.args ?? []).filter(Boolean)).map(escapeInvisible), found?.screen.title ?? 'Page not found'].join(' · ');
   useEffect(() => void (document.title = `${title} – ${dc}`), [dc, title]);
   useEffect(() => void closeErrorToasts(), [dc, path.join('/')]);
   const first = useRef(mountKey);
@@ -96,12 +96,12 @@ function CurrentScreen() {
   return (
     <main ref={main} id="main" tabIndex={-1}>
       <p class="hidden" role="status">{title}</p>
-      {pageOutdated.value && <p class="notice">The agent has a new version of this page. <button type="button" onClick={() => location.reload()}>Reload</button></p>}
+      {pageOutdated.value && <p class="notice">A new version of the web UI is available. <button type="button" onClick={() => location.reload()}>Reload</button></p>}
       <ACLNotice />
       <ErrorBoundary resetKey={mountKey}><VerdictBanner /></ErrorBoundary>
-      {found && !Content && lost && <p class="notice lost">The agent does not respond. This page opens when it does.</p>}
+      {found && !Content && lost && <p class="notice lost">Cannot reach the agent. This page will load when the connection is restored.</p>}
       {found && !found.screen.hasHeading && (found.screen.key || found.args.length === 0) && <h1 class="hidden">{found.screen.title}</h1>}
-      {Content ? <ErrorBoundary resetKey={mountKey} key={`${mountKey}\n${signOutCount.value}`}><Content args={found!.args} /></ErrorBoundary> : !found && <p class="notice">There is no page at this address. <a href={screenURL(screens[0]!.path)}>{screens[0]!.title}</a></p>}
+      {Content ? <ErrorBoundary resetKey={mountKey} key={`${mountKey}\n${signOutCount.value}`}><Content args={found!.args} /></ErrorBoundary> : !found && <p class="notice">Page not found. <a href={screenURL(screens[0]!.path)}>Go to {screens[0]!.title}</a></p>}
     </main>
   );
 }
@@ -117,7 +117,7 @@ function Menu() {
       <button type="button" class="pages" aria-expanded={menuOpen.value} onClick={() => (menuOpen.value = !menuOpen.value)}>
         <i aria-hidden="true">☰</i><b>{current?.title ?? 'Pages'}</b><span>{escapeInvisible(dc)}</span>
       </button>
-      <strong><a href={screenURL('datacenters')} title={`${dc}: all datacenters`}>{escapeInvisible(dc)}</a></strong>
+      <strong><a href={screenURL('datacenters')} title={`Switch datacenter (current: ${dc})`}>{escapeInvisible(dc)}</a></strong>
       {menu.map(s => (
         <a key={s.path} href={screenURL(...s.path.split('/').filter(x => x !== '*'))} aria-current={s === current ? 'page' : undefined} aria-keyshortcuts={s.key}>
           {s.title}{singleKeyShortcuts.value && <kbd>{s.key}</kbd>}

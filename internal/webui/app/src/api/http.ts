@@ -7,7 +7,7 @@ import { noteACLError, token } from './session.ts';
 export class APIError extends Error {
   constructor(readonly status: number, message: string) {
     // Unwrap the agent's multi-error format, which usually holds a single error.
-    super(message.trim().replace(/^\d+ errors? occurred:\s*\* /, '').replace(/\n\s*\* /g, '\n') || `the agent answered with status ${status}`);
+    super(message.trim().replace(/^\d+ errors? occurred:\s*\* /, '').replace(/\n\s*\* /g, '\n') || `the agent returned HTTP status ${status}`);
   }
 }
 
@@ -64,7 +64,7 @@ export async function sendRequest(method: string, path: string, options: Request
     response = await fetch(url, { method, headers, body: (raw ? options.body : stringifyJSON(options.body)) as BodyInit, signal: options.signal, cache: 'no-store' });
   } catch (e) {
     if (options.signal?.aborted) throw e;
-    throw new APIError(0, 'the agent does not respond');
+    throw new APIError(0, 'cannot reach the agent');
   }
   if (!response.ok) {
     const text = await response.text();

@@ -252,7 +252,7 @@ class Stream {
           for (const t of this.topics.values()) if (response.status !== 400 || t.invalid) t.applyFrame({ type: 'error', text });
           this.hub.scheduleFlush();
         }
-        return text || `the agent answered with status ${response.status}`;
+        return text || `the agent returned HTTP status ${response.status}`;
       }
       const reader = response.body!.pipeThrough(new TextDecoderStream()).getReader();
       for (let rest = ''; ;) {

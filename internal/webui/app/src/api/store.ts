@@ -93,8 +93,8 @@ function connectToHub(): typeof port {
   const url = trustedScriptURL(WORKER) as string;
   // Browsers may block a worker's script although they show the page, for example with a manually accepted certificate.
   const fallBackToTabHub = () => {
-    workerErrors.value = ['The browser has not loaded the script that follows changes for all tabs, so each tab needs a connection of its own. ' +
-      'A usual reason is a certificate that the browser does not trust.'];
+    workerErrors.value = ['The shared worker failed to load, so each tab opens its own connection for live updates. ' +
+      'This usually means that the browser does not trust the agent’s certificate.'];
     return startInTabHub();
   };
   const openWorkerPort = (): NonNullable<typeof port> => {

@@ -40,9 +40,9 @@ const newAutopilotServer = (i: number, Healthy: boolean, LastIndex: number): Aut
 test('the loss of a server', () => {
   const three = mergeServerInfo(newRaftRow(3, 's1'), [newMember('s1', 1), newMember('s2', 1), newMember('s3', 1)], [newAutopilotServer(1, true, 100), newAutopilotServer(2, true, 97), newAutopilotServer(3, true, 100)]);
   assertEqual(three.map(s => s.behind), [0, 3, 0], 'entries behind');
-  assertEqual(three.map(s => impactOfLosing({ Alive: 3, Needed: 2, Missing: [] }, s).text), ['a new leader', 'quorum stays', 'quorum stays'], 'three healthy servers');
+  assertEqual(three.map(s => impactOfLosing({ Alive: 3, Needed: 2, Missing: [] }, s).text), ['new election', 'quorum holds', 'quorum holds'], 'three healthy servers');
   const failed = { Alive: 2, Needed: 2, Missing: [three[1]!.ID] };
-  assertEqual(three.map(s => impactOfLosing(failed, s).text), ['quorum is lost', 'quorum stays', 'quorum is lost'], 'one of three failed');
+  assertEqual(three.map(s => impactOfLosing(failed, s).text), ['quorum lost', 'quorum holds', 'quorum lost'], 'one of three failed');
   assertEqual(impactOfLosing(undefined, three[0]!).text, 'unknown', 'no verdict');
   assertEqual(mergeServerInfo(undefined, [], []), [], 'Raft has not started');
 });
@@ -79,17 +79,17 @@ test('reasons for empty answers', () => {
   };
   const instances = [instance('passing', 'v1')], datacenters = ['dc1'];
   const cases: [string, string][] = [
-    [explainFor('web.service.consul', 'NXDOMAIN', { instances: [] }), 'The catalog has no service web.'],
-    [explainFor('v2.web.service.consul', 'NXDOMAIN', { instances }), 'web has 1 instance, none with the tag v2.'],
-    [explainFor('web.service.consul', 'NXDOMAIN', { instances: [instance('critical'), instance('critical')] }), 'web has 2 instances, but all are critical. DNS leaves out critical instances.'],
-    [explainFor('web.service.consul', 'NOERROR', { instances }, 'AAAA'), 'web has 1 instance, but no record of type AAAA.'],
-    [explainFor('web.service.dc2.consul', 'NXDOMAIN', { datacenters }), 'There is no datacenter dc2. There is dc1.'],
-    [explainFor('n1.node.dc2.consul', 'NXDOMAIN', { datacenters }), 'There is no datacenter dc2. There is dc1.'],
-    [explainFor('web.service.consul', 'NXDOMAIN', { instances: [], missingRule: 'service "web" { policy = "read" }' }), 'Your token may not read the service web, so this page cannot tell why. This rule permits it: service "web" { policy = "read" }'],
-    [explainFor('n9.node.consul', 'NXDOMAIN', { node: false }), 'There is no node n9.'],
-    [explainFor('n1.node.consul', 'NXDOMAIN', { node: true }), "The node n1 exists. The agent's DNS token may lack node:read."],
-    [explainFor('web.consul', 'NXDOMAIN'), 'Names have the form web.service.consul or n1.node.consul.'],
-    [explainFor('example.com', 'REFUSED'), 'The name is not below consul, and the agent has no recursors to ask for others (recursors).'],
+    [explainFor('web.service.consul', 'NXDOMAIN', { instances: [] }), 'Service web is not registered.'],
+    [explainFor('v2.web.service.consul', 'NXDOMAIN', { instances }), 'web has 1 instance, but none with the tag v2.'],
+    [explainFor('web.service.consul', 'NXDOMAIN', { instances: [instance('critical'), instance('critical')] }), 'web has 2 instances, but all are critical. Critical instances are excluded from DNS results.'],
+    [explainFor('web.service.consul', 'NOERROR', { instances }, 'AAAA'), 'web has 1 instance, but no AAAA records.'],
+    [explainFor('web.service.dc2.consul', 'NXDOMAIN', { datacenters }), 'Datacenter dc2 not found. Known datacenters: dc1.'],
+    [explainFor('n1.node.dc2.consul', 'NXDOMAIN', { datacenters }), 'Datacenter dc2 not found. Known datacenters: dc1.'],
+    [explainFor('web.service.consul', 'NXDOMAIN', { instances: [], missingRule: 'service "web" { policy = "read" }' }), 'Cannot explain the empty response because your token does not have permission to read service web. Required rule: service "web" { policy = "read" }'],
+    [explainFor('n9.node.consul', 'NXDOMAIN', { node: false }), 'Node n9 not found.'],
+    [explainFor('n1.node.consul', 'NXDOMAIN', { node: true }), "Node n1 exists, but the agent's DNS token might be missing node:read."],
+    [explainFor('web.consul', 'NXDOMAIN'), 'Use a name such as web.service.consul or n1.node.consul.'],
+    [explainFor('example.com', 'REFUSED'), 'This name is outside the consul domain. To resolve external names, set recursors in the agent configuration.'],
   ];
   for (const [got, want] of cases) assertEqual(got, want, want);
 });
@@ -128,12 +128,12 @@ test('entries of the timeline', () => {
   const change = (c: Partial<Change>): Change => ({ Time: '2026-01-31T08:00:00Z', Kind: 'health', Node: 'n1', Before: 'passing', After: 'critical', ...c });
   const cases: [Partial<Change>, string][] = [
     [{ Service: 'web', CheckName: 'http', Reason: 'refused' }, 'web on n1 is critical: refused (check "http")'],
-    [{ Check: 'disk', Before: 'critical', After: 'passing' }, 'n1 no longer fails (check "disk")'],
+    [{ Check: 'disk', Before: 'critical', After: 'passing' }, 'n1 recovered (check "disk")'],
     [{ Before: '', Service: 'web' }, 'web on n1 '],
     [{ Before: '', After: 'passing' }, 'n1 '],
     [{ After: 'maintenance' }, 'n1 is in maintenance: no reason given'],
     [{ Kind: 'member', Before: 'alive', After: 'failed' }, 'n1 failed'],
-    [{ Kind: 'leader', Before: '', After: 'leader' }, 'leader n1 leads'],
+    [{ Kind: 'leader', Before: '', After: 'leader' }, 'leader n1 was elected'],
     [{ Kind: 'service', Service: 'web', ServiceID: 'web-1', Before: '', After: 'registered' }, 'web instance web-1 on n1 was registered'],
   ];
   for (const [c, want] of cases) {
@@ -141,8 +141,8 @@ test('entries of the timeline', () => {
     assertEqual(`${e.object} ${e.text}`, want, JSON.stringify(c));
   }
   const handover = [change({ Kind: 'leader', Before: 'leader', After: '' }), change({ Kind: 'leader', Node: 'n2', Before: '', After: 'leader', Time: '2026-01-31T08:00:00.2Z' })];
-  assertEqual(entriesFromChanges(handover).map(e => e.text), ['n2 leads'], 'a handover');
-  assertEqual(entriesFromChanges(handover.slice(0, 1)).map(e => e.text), ['n1 no longer leads'], 'no new leader');
+  assertEqual(entriesFromChanges(handover).map(e => e.text), ['n2 was elected'], 'a handover');
+  assertEqual(entriesFromChanges(handover.slice(0, 1)).map(e => e.text), ['n1 lost leadership'], 'no new leader');
   const line = entryFromLogLine('2026-01-31T08:00:00.500Z [WARN]  agent.server: lost contact: n2', 'x', 0);
   assertEqual([line.time, line.health, line.object, line.text], [Date.parse('2026-01-31T08:00:00.500Z'), 'warning', 'agent.server', 'lost contact: n2'], 'a line');
   assertEqual(entryFromLogLine('panic', 'x', 7).time, 7, 'a line without a time');
@@ -172,6 +172,6 @@ test('short reasons and numbers', () => {
 test('problems of datacenters', () => {
   const dc = (d: Partial<Datacenter>): Datacenter => ({ Name: 'dc2', Leader: 's1', RoundTrip: 0.01, Servers: [], Failing: 0, Copies: [], Error: '', ...d });
   assertEqual(datacenterProblem(dc({})), { health: 'passing', text: '' }, 'none');
-  assertEqual(datacenterProblem(dc({ RoundTrip: null, Leader: '' })).text, 'does not answer', 'silent');
-  assertEqual(datacenterProblem(dc({ Copies: [{ What: 'tokens', From: 'dc1', Lag: 90, Error: '' }, { What: 'keys', From: 'dc1', Lag: 5, Error: 'refused' }] })).text, 'copy of keys from dc1: refused', 'copies');
+  assertEqual(datacenterProblem(dc({ RoundTrip: null, Leader: '' })).text, 'unreachable', 'silent');
+  assertEqual(datacenterProblem(dc({ Copies: [{ What: 'tokens', From: 'dc1', Lag: 90, Error: '' }, { What: 'keys', From: 'dc1', Lag: 5, Error: 'refused' }] })).text, 'replication of keys from dc1: refused', 'copies');
 });

@@ -33,10 +33,10 @@ export function worstReplication(d: Datacenter): Replication | undefined {
 /** Returns a datacenter's most important problem; the text is '' if none is known. */
 export function datacenterProblem(d: Datacenter): { health: Health; text: string } {
   const unreachable = d.Servers.filter(s => s.Error), replication = worstReplication(d);
-  if (d.RoundTrip === null) return { health: 'critical', text: d.Error || unreachable[0]?.Error || 'does not answer' };
-  if (!d.Leader) return { health: 'critical', text: 'has no leader' };
-  if (unreachable[0]) return { health: 'warning', text: `${unreachable[0].Name} does not answer at ${unreachable[0].Address}: ${unreachable[0].Error}` };
-  if (replication) return { health: replication.Error ? 'critical' : 'warning', text: `copy of ${replication.What} from ${replication.From}: ${replication.Error || `${Math.round(replication.Lag)} s behind`}` };
+  if (d.RoundTrip === null) return { health: 'critical', text: d.Error || unreachable[0]?.Error || 'unreachable' };
+  if (!d.Leader) return { health: 'critical', text: 'no leader' };
+  if (unreachable[0]) return { health: 'warning', text: `${unreachable[0].Name} is unreachable at ${unreachable[0].Address}: ${unreachable[0].Error}` };
+  if (replication) return { health: replication.Error ? 'critical' : 'warning', text: `replication of ${replication.What} from ${replication.From}: ${replication.Error || `${Math.round(replication.Lag)} s behind`}` };
   if (d.Error) return { health: 'warning', text: d.Error };
   if (d.Failing) return { health: 'warning', text: pluralize(d.Failing, 'critical check') };
   return { health: 'passing', text: '' };

@@ -97,29 +97,29 @@ export function explainEmptyResponse(a: DNSResponse, s: ParsedName, { instances,
   if (s.kind === 'foreign') {
     return {
       text: a.Code === 'REFUSED'
-        ? `The name is not below ${a.Domains.join(' or ')}, and the agent has no recursors to ask for others (recursors).`
-        : `The name is not below ${a.Domains.join(' or ')}. The agent asked its recursors.`,
+        ? `This name is outside the ${a.Domains.join(' or ')} domain. To resolve external names, set recursors in the agent configuration.`
+        : `This name is outside the ${a.Domains.join(' or ')} domain, so the agent forwarded the query to its recursors.`,
     };
   }
-  if (s.dc && datacenters && !datacenters.includes(s.dc)) return { text: `There is no datacenter ${s.dc}. There is ${datacenters.join(', ')}.` };
+  if (s.dc && datacenters && !datacenters.includes(s.dc)) return { text: `Datacenter ${s.dc} not found. Known datacenters: ${datacenters.join(', ')}.` };
   const where = s.dc && ` in ${s.dc}`;
-  if (missingRule) return { text: `Your token may not read the ${s.kind} ${s.name}${where}, so this page cannot tell why. This rule permits it: ${missingRule}` };
+  if (missingRule) return { text: `Cannot explain the empty response because your token does not have permission to read ${s.kind} ${s.name}${where}. Required rule: ${missingRule}` };
   if (s.kind === 'node') {
-    if (a.Code === 'NOERROR') return { text: `The node ${s.name} has no record of type ${a.Type}.` };
-    return node ? { text: `The node ${s.name} exists${where}. The agent's DNS token may lack node:read.`, suspectToken: true } : { text: `There is no node ${s.name}${where}.` };
+    if (a.Code === 'NOERROR') return { text: `Node ${s.name} has no ${a.Type} record.` };
+    return node ? { text: `Node ${s.name} exists${where}, but the agent's DNS token might be missing node:read.`, suspectToken: true } : { text: `Node ${s.name} not found${where}.` };
   }
-  if (s.kind === 'query') return { text: `There is no prepared query ${s.name}, or it found no healthy instance.` };
-  if (s.kind !== 'service') return { text: `Names have the form web.service.${domain} or n1.node.${domain}.` };
-  if (!instances) return { text: `The service ${s.name}${where} could not be read from the catalog.` };
-  if (instances.length === 0) return { text: `The catalog has no service ${s.name}${where}.` };
+  if (s.kind === 'query') return { text: `Prepared query ${s.name} does not exist or returned no healthy instances.` };
+  if (s.kind !== 'service') return { text: `Use a name such as web.service.${domain} or n1.node.${domain}.` };
+  if (!instances) return { text: `Failed to read service ${s.name}${where} from the catalog.` };
+  if (instances.length === 0) return { text: `Service ${s.name} is not registered${where}.` };
   const tagged = s.tag ? instances.filter(i => i.Service.Tags?.some(t => t.toLowerCase() === s.tag)) : instances;
-  if (tagged.length === 0) return { text: `${s.name} has ${pluralize(instances.length, 'instance')}, none with the tag ${s.tag}.` };
+  if (tagged.length === 0) return { text: `${s.name} has ${pluralize(instances.length, 'instance')}, but none with the tag ${s.tag}.` };
   const found = tagged.filter(i => worstCheckStatus(i) !== 'critical').length;
   const which = `${s.name} has ${pluralize(tagged.length, 'instance')}${s.tag && ` with the tag ${s.tag}`}`;
-  if (found === 0) return { text: `${which}, but ${tagged.length === 1 ? 'it is critical' : 'all are critical'}. DNS leaves out critical instances.` };
-  if (a.Code === 'NOERROR') return { text: `${which}, but no record of type ${a.Type}.` };
+  if (found === 0) return { text: `${which}, but ${tagged.length === 1 ? 'it is critical' : 'all are critical'}. Critical instances are excluded from DNS results.` };
+  if (a.Code === 'NOERROR') return { text: `${which}, but no ${a.Type} records.` };
   return {
-    text: `${which}, of which ${found} ${found === 1 ? 'is' : 'are'} not critical. The agent's DNS token may lack service:read on "${s.name}" and node:read, or only_passing leaves out those with a warning.`,
+    text: `${which}, and ${found} ${found === 1 ? 'is' : 'are'} not critical. Check that the agent's DNS token has node:read and service:read on "${s.name}". If only_passing is set, instances with a warning are also excluded.`,
     suspectToken: true,
   };
 }

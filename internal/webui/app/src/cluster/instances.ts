@@ -32,7 +32,7 @@ export function summarizeHealth(all: Instance[]): string {
 /** Describes the instances that remain after some are removed, for confirmation dialogs. */
 export function describeRemaining(removed: Instance[], all: Iterable<Instance>): string {
   const rest = [...all].filter(i => !removed.includes(i));
-  return rest.length === 0 ? 'No instance is left.' : `${pluralize(rest.length, 'instance')} left: ${summarizeHealth(rest)}.`;
+  return rest.length === 0 ? 'No instances will remain.' : `${pluralize(rest.length, 'instance')} will remain: ${summarizeHealth(rest)}.`;
 }
 
 /** Joins the commands for all instances; undefined if there are too many to read. */
@@ -46,9 +46,9 @@ const setInstanceMaintenance = (i: Instance, enable: boolean, reason: string) =>
 async function startMaintenance(rows: Instance[], all: Iterable<Instance>): Promise<void> {
   const names = rows.map(i => `${i.Service.ID} on ${i.Node.Node}`);
   const reason = await confirmDialog({
-    title: `Maintenance of ${rows.length === 1 ? names[0] : pluralize(rows.length, 'instance')}`, list: rows.length > 1 ? names : undefined,
-    text: `Clients no longer get ${rows.length === 1 ? 'it' : 'them'} until maintenance ends. ${describeRemaining(rows, all)}`,
-    reasonLabel: 'Reason, for other operators (may be empty)', confirmLabel: 'Start maintenance',
+    title: `Start maintenance for ${rows.length === 1 ? names[0] : pluralize(rows.length, 'instance')}?`, list: rows.length > 1 ? names : undefined,
+    text: `${rows.length === 1 ? 'This instance' : 'These instances'} will be excluded from service discovery until maintenance ends. ${describeRemaining(rows, all)}`,
+    reasonLabel: 'Reason (optional, visible to other operators)', confirmLabel: 'Start maintenance',
     command: joinCommands(rows, i => `ctl maint -enable -node ${shellQuote(i.Node.Node)} -service ${shellQuote(i.Service.ID)}`),
     run: async why => {
       for (const i of rows) await setInstanceMaintenance(i, true, why);
@@ -67,7 +67,7 @@ async function deregisterInstances(rows: Instance[], all: Iterable<Instance>): P
   const names = rows.map(i => `${i.Service.ID} on ${i.Node.Node} (${worstHealth(i.Checks)})`);
   if (!await confirmDialog({
     title: `Deregister ${pluralize(rows.length, 'instance')} of ${rows[0]!.Service.Service}?`, list: names, confirmLabel: 'Deregister',
-    text: `${describeRemaining(rows, all)} An instance that is defined in a file returns when its agent is reloaded or restarted.`,
+    text: `${describeRemaining(rows, all)} Instances defined in a configuration file are registered again when their agent reloads or restarts.`,
     command: joinCommands(rows, i => `ctl services deregister -node=${shellQuote(i.Node.Node)} -id=${shellQuote(i.Service.ID)}`),
   })) return;
   for (const i of rows) await put('catalog/deregister', { Datacenter: i.Node.Datacenter, Node: i.Node.Node, ServiceID: i.Service.ID });

@@ -40,7 +40,7 @@ async function toggleNodeMaintenance(n: NodeRow, running: boolean): Promise<void
   if (n.Maintenance && !running) {
     // A restarted agent drops what was removed from the catalog.
     await put('catalog/deregister', { Datacenter: n.Datacenter, Node: n.Node, CheckID: '_node_maintenance' });
-    return showToast(`${n.Node} is out of maintenance; no agent runs on it, so the check was removed from the catalog`, { subject });
+    return showToast(`${n.Node} is out of maintenance. Its agent is not running, so the maintenance check was removed from the catalog`, { subject });
   }
   if (n.Maintenance) {
     const reason = n.MaintenanceReason;
@@ -50,13 +50,13 @@ async function toggleNodeMaintenance(n: NodeRow, running: boolean): Promise<void
   const [instances, services] = await Promise.all([fetchNodeInstances(n.Node), get<ServiceRow[]>('ctl/services')]);
   const lost = servicesLosingLastInstance(instances, services);
   const healthy = instances.filter(i => i.healthy).length; // DNS already omits the others
-  const effect = instances.length === 0 ? 'There are no services on it.'
-    : healthy === 0 ? 'No instance on it is healthy, so DNS leaves them out already.'
-    : lost.length === 0 ? `DNS leaves out ${pluralize(healthy, 'healthy instance')} until maintenance ends. No service loses its last healthy instance.`
-    : `DNS leaves out ${pluralize(healthy, 'healthy instance')} until maintenance ends. No healthy instance would be left of:`;
+  const effect = instances.length === 0 ? 'No services are registered on this node.'
+    : healthy === 0 ? 'All instances on this node are unhealthy and already excluded from DNS.'
+    : lost.length === 0 ? `${pluralize(healthy, 'healthy instance')} will be excluded from DNS until maintenance ends. No service will lose its last healthy instance.`
+    : `${pluralize(healthy, 'healthy instance')} will be excluded from DNS until maintenance ends. These services will have no healthy instances:`;
   const reason = await confirmDialog({
-    title: `Maintenance of node ${n.Node}`, text: effect, list: lost.length > 0 ? lost : undefined,
-    reasonLabel: 'Reason, for other operators (may be empty)', command: `ctl drain ${formatPositionalArgs(n.Node)}`, confirmLabel: 'Start maintenance',
+    title: `Start maintenance for node ${n.Node}?`, text: effect, list: lost.length > 0 ? lost : undefined,
+    reasonLabel: 'Reason (optional, visible to other operators)', command: `ctl drain ${formatPositionalArgs(n.Node)}`, confirmLabel: 'Start maintenance',
     run: why => setMaintenance(n.Node, true, why),
   });
   if (reason === false) return;
@@ -65,23 +65,23 @@ async function toggleNodeMaintenance(n: NodeRow, running: boolean): Promise<void
 
 /** Removes a node: by force-leave if it was a member, otherwise from the catalog. */
 async function removeNode(n: NodeRow, member: Member | undefined): Promise<void> {
-  const list = [`node ${n.Node} (${n.Address})`, `${pluralize(n.Services, 'instance')} on it`];
+  const list = [`node ${n.Node} (${n.Address})`, `${pluralize(n.Services, 'service instance')} on this node`];
   if (member && memberStatus(member) === 'failed') {
-    const text = 'Its agent has failed. It is marked as left, so that it is no longer expected to return.' + (member.Tags.role === 'consul' ? ' It is a server: it leaves Raft, too.' : '');
+    const text = 'The agent on this node has failed. The node will be marked as left, and the cluster will no longer expect it to rejoin.' + (member.Tags.role === 'consul' ? ' Because it is a server, it will also be removed from the Raft peer set.' : '');
     if (!await confirmDialog({ title: `Force ${n.Node} to leave?`, text, list, command: `ctl force-leave ${formatPositionalArgs(n.Node)}`, confirmLabel: 'Force leave' })) return;
     await put(encodePath`agent/force-leave/${n.Node}`);
-    return showToast(`${n.Node} is marked as left`);
+    return showToast(`${n.Node} marked as left`);
   }
   if (!await confirmDialog({
-    title: `Deregister ${n.Node}?`, text: 'No agent runs on it, so it does not return by itself.', list, confirmLabel: 'Deregister',
+    title: `Deregister ${n.Node}?`, text: 'No agent is running on this node, so it will not be registered again automatically.', list, confirmLabel: 'Deregister',
     command: `curl -X PUT -d ${shellQuote(JSON.stringify({ Node: n.Node }))} "\${CONSUL_HTTP_ADDR:-127.0.0.1:8500}/v1/catalog/deregister"`,
   })) return;
   await put('catalog/deregister', { Datacenter: n.Datacenter, Node: n.Node });
-  showToast(`${n.Node} is deregistered`);
+  showToast(`${n.Node} deregistered`);
 }
 
 /** Returns why a remote datacenter's agents cannot be reached from this page; '' for the local one. */
-export const remoteDCReason = (dc: string): string => (dc && dc !== localDC ? `use the UI of an agent in ${dc}` : '');
+export const remoteDCReason = (dc: string): string => (dc && dc !== localDC ? `open the web UI on an agent in ${dc}` : '');
 
 /** Returns a node's operations. member is its gossip member, if it has an agent. */
 export function nodeOperations(n: NodeRow, member: Member | undefined): Operation[] {
@@ -90,13 +90,13 @@ export function nodeOperations(n: NodeRow, member: Member | undefined): Operatio
   return [
     {
       action: 'maintenance', label: n.Maintenance ? 'End maintenance' : 'Maintenance…', permissions: [{ resource: 'node', name: n.Node, access: 'write' }],
-      disabledReason: remoteReason || (running || n.Maintenance ? '' : `no agent runs on ${n.Node}`),
+      disabledReason: remoteReason || (running || n.Maintenance ? '' : `no agent is running on ${n.Node}`),
       run: () => toggleNodeMaintenance(n, running),
     },
     {
       action: 'delete', label: state === 'failed' ? 'Force leave…' : 'Deregister…',
       permissions: [state === 'failed' ? { resource: 'operator', access: 'write' } : { resource: 'node', name: n.Node, access: 'write' }],
-      disabledReason: remoteReason || (running ? `the agent on ${n.Node} is ${state} and would register it again; run ctl leave there` : ''),
+      disabledReason: remoteReason || (running ? `the agent on ${n.Node} is ${state} and would register the node again; run ctl leave on that agent` : ''),
       run: () => removeNode(n, member),
     },
   ];

@@ -33,7 +33,7 @@ export function findProblems(failing: Iterable<Check>, services: ReadonlyMap<str
   for (const s of services.values()) {
     if (!hasNoHealthyInstance(s) || explained.has(s.Name)) continue;
     // Only its nodes fail or are in maintenance. Which ones have instances is known only if there is one.
-    const c = all.find(c => c.Node === s.FailingNode && !c.ServiceID && c.Status === 'critical') ?? (nodes.length > 1 ? { ...nodes[0]!, Node: '', Notes: 'its nodes are in maintenance' } : nodes[0]);
+    const c = all.find(c => c.Node === s.FailingNode && !c.ServiceID && c.Status === 'critical') ?? (nodes.length > 1 ? { ...nodes[0]!, Node: '', Notes: 'nodes in maintenance' } : nodes[0]);
     if (c) out.set(`service/${s.Name}`, { rank: 0, name: s.Name, check: { ...c, ServiceName: s.Name }, healthy: formatHealthy(s) });
   }
   return out;

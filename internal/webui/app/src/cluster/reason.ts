@@ -54,8 +54,8 @@ function reasonFromHTTPResponse(status: string, body: string): string {
 /** Substrings of network errors, with the reasons that they map to. */
 const networkErrors: [text: string, reason: string][] = [
   ['connection refused', 'connection refused'], ['actively refused', 'connection refused'], ['connection reset by peer', 'connection reset'], ['no such host', 'unknown host'],
-  ['server misbehaving', 'DNS does not answer'], ['no route to host', 'no route to host'], ['network is unreachable', 'network unreachable'],
-  ['context deadline exceeded', 'no answer'], ['i/o timeout', 'no answer'], ['Client.Timeout exceeded', 'no answer'], ['TLS handshake timeout', 'no answer'],
+  ['server misbehaving', 'DNS lookup failed'], ['no route to host', 'no route to host'], ['network is unreachable', 'network unreachable'],
+  ['context deadline exceeded', 'no response'], ['i/o timeout', 'no response'], ['Client.Timeout exceeded', 'no response'], ['TLS handshake timeout', 'no response'],
   ['NOT_SERVING', 'not serving'],
 ];
 
@@ -66,7 +66,7 @@ function reasonFromNetworkError(output: string): string {
   for (let next; (next = rest.replace(requestPrefix, '')) !== rest;) rest = next;
   if (rest === output && !rest.startsWith('context deadline exceeded')) return ''; // a script's output may contain these words, too
   const reason = networkErrors.find(([text]) => rest.includes(text))?.[1];
-  const within = reason === 'no answer' && /no answer within (\S+)\)/.exec(output);
+  const within = reason === 'no response' && /no (?:answer|response) within (\S+)\)/.exec(output);
   if (reason) return within ? `${reason} in ${addSpaceBeforeUnit(within[1]!)}` : reason;
   if (rest === 'EOF' || rest === 'unexpected EOF') return 'connection closed';
   const certificate = rest.indexOf('x509: ');

@@ -58,8 +58,8 @@ export interface Quorum {
 
 /** Returns the impact of losing a server, with the health to display for it. */
 export function impactOfLosing(q: Quorum | null | undefined, s: Server): { text: string; health: 'passing' | 'critical' | '' } {
-  if (!s.Voter) return { text: 'no vote is lost', health: '' };
+  if (!s.Voter) return { text: 'no impact', health: '' };
   if (!q?.Needed) return { text: 'unknown', health: '' };
-  if (q.Alive - (q.Missing.includes(s.ID) ? 0 : 1) < q.Needed) return { text: 'quorum is lost', health: 'critical' };
-  return { text: s.Leader ? 'a new leader' : 'quorum stays', health: 'passing' };
+  if (q.Alive - (q.Missing.includes(s.ID) ? 0 : 1) < q.Needed) return { text: 'quorum lost', health: 'critical' };
+  return { text: s.Leader ? 'new election' : 'quorum holds', health: 'passing' };
 }

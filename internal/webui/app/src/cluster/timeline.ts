@@ -54,7 +54,7 @@ export function entryFromChange(c: Change): TimelineEntry {
         e.text = `is ${c.After}${c.Reason ? `: ${summarizeOutput(c.Reason)}` : ''}${check}`;
       } else if (c.Before) {
         e.health = 'passing';
-        e.text = c.Before === 'maintenance' ? 'is out of maintenance' : `no longer fails${check}`;
+        e.text = c.Before === 'maintenance' ? 'is out of maintenance' : `recovered${check}`;
       }
       break;
     }
@@ -66,20 +66,20 @@ export function entryFromChange(c: Change): TimelineEntry {
     case 'member':
       e.to = ['nodes', c.Node];
       e.health = !c.After ? '' : !c.Before || c.After === 'alive' ? 'passing' : c.After === 'failed' ? 'critical' : 'warning';
-      e.text = !c.Before ? `joined, ${c.After}` : !c.After ? 'was removed' : c.After === 'failed' ? 'failed' : `is ${c.After}, was ${c.Before}`;
+      e.text = !c.Before ? `joined (${c.After})` : !c.After ? 'was removed' : c.After === 'failed' ? 'failed' : `changed from ${c.Before} to ${c.After}`;
       break;
     case 'leader':
       e.kind = 'raft';
       e.to = ['raft'];
       e.object = 'leader';
       e.health = 'warning';
-      e.text = c.After ? `${c.Node} leads` : `${c.Node} no longer leads`;
+      e.text = c.After ? `${c.Node} was elected` : `${c.Node} lost leadership`;
       break;
     case 'configuration':
       e.kind = 'raft';
       e.to = ['raft'];
       e.health = !c.Before ? 'passing' : !c.After ? 'warning' : '';
-      e.text = !c.Before ? 'was added to the servers' : !c.After ? 'was removed from the servers' : `is a ${c.After} now`;
+      e.text = !c.Before ? 'was added as a peer' : !c.After ? 'was removed as a peer' : `is now a ${c.After}`;
   }
   return e;
 }

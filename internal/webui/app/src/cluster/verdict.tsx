@@ -58,13 +58,13 @@ export function VerdictBanner() {
   const causes = verdict.value?.Unknown ?? [];
   return (
     <>
-      {healthIsStale.value && <p class="notice critical" role="alert">✕ The cluster has no leader. All data is stale, and nothing can be changed. Run <code>ctl doctor</code> to find the cause.</p>}
+      {healthIsStale.value && <p class="notice critical" role="alert">✕ The cluster has no leader. All data is stale and writes will fail. Run <code>ctl doctor</code> to find the cause.</p>}
       {causes.length > 0 && !lost && healthPages.includes(page) && <p class="notice warning">? Health is unknown: {escapeInvisible(causes.join('; '))}.</p>}
     </>
   );
 }
 
-/** Shows the verdict about the servers, such as "3 of 3 servers, 1 may fail". */
+/** Shows the verdict about the servers, such as "3 of 3 servers, failure tolerance 1". */
 export function ServersVerdict() {
   const s = verdict.value?.Servers;
   if (!s) return <>{verdict.value && 'unknown'}</>;

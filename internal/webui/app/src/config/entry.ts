@@ -15,13 +15,13 @@ export interface ConfigEntry {
 
 /** The writable kinds, with their purpose and the template for a new entry. */
 export const entryKinds = withoutPrototype<{ purpose: string; name?: string; template: Record<string, unknown> }>({
-  'service-defaults': { purpose: 'protocol and limits of a service', template: { Protocol: 'http' } },
+  'service-defaults': { purpose: 'protocol and limits for a service', template: { Protocol: 'http' } },
   'service-resolver': {
-    purpose: 'groups of instances, redirects, failover',
+    purpose: 'subsets, redirects and failover',
     template: { DefaultSubset: 'v1', Subsets: { v1: { Filter: 'Service.Meta.version == v1' } } },
   },
   'service-splitter': {
-    purpose: 'shares of the requests, for example for a new version',
+    purpose: 'weighted traffic splitting, such as for a canary release',
     template: {
       Splits: [
         { Weight: 90, ServiceSubset: 'v1' },
@@ -30,41 +30,41 @@ export const entryKinds = withoutPrototype<{ purpose: string; name?: string; tem
     },
   },
   'service-router': {
-    purpose: 'another service for some requests',
+    purpose: 'routing rules for HTTP requests',
     template: { Routes: [{ Match: { HTTP: { PathPrefix: '/admin' } }, Destination: { Service: 'admin' } }] },
   },
-  'service-intentions': { purpose: 'who may call a service', template: { Sources: [{ Name: 'web', Action: 'allow' }] } },
-  'proxy-defaults': { purpose: 'protocol and settings of all services', name: 'global', template: { Config: { protocol: 'http' } } },
-  mesh: { purpose: 'settings of the whole mesh', name: 'mesh', template: {} },
+  'service-intentions': { purpose: 'rules that allow or deny traffic to a service', template: { Sources: [{ Name: 'web', Action: 'allow' }] } },
+  'proxy-defaults': { purpose: 'default protocol and proxy settings for all services', name: 'global', template: { Config: { protocol: 'http' } } },
+  mesh: { purpose: 'mesh-wide settings', name: 'mesh', template: {} },
   'exported-services': {
-    purpose: 'services that peers may use',
+    purpose: 'services exported to cluster peers',
     name: 'default',
     template: { Services: [{ Name: 'web', Consumers: [{ Peer: 'paris' }] }] },
   },
   'ingress-gateway': {
-    purpose: 'services that others outside the mesh reach',
+    purpose: 'mesh services exposed to external clients',
     template: { Listeners: [{ Port: 8080, Protocol: 'http', Services: [{ Name: 'web', Hosts: ['web.example.com'] }] }] },
   },
-  'terminating-gateway': { purpose: 'services outside the mesh', template: { Services: [{ Name: 'billing' }] } },
+  'terminating-gateway': { purpose: 'external services reachable from the mesh', template: { Services: [{ Name: 'billing' }] } },
   'api-gateway': {
-    purpose: 'listeners of a gateway, with routes of their own',
+    purpose: 'API gateway listeners that routes attach to',
     template: { Listeners: [{ Name: 'web', Port: 8080, Protocol: 'http' }] },
   },
   'http-route': {
-    purpose: 'HTTP requests from an API gateway to services',
+    purpose: 'HTTP routing rules for an API gateway',
     template: { Parents: [{ Kind: 'api-gateway', Name: 'edge' }], Rules: [{ Services: [{ Name: 'web' }] }] },
   },
   'tcp-route': {
-    purpose: 'connections from an API gateway to a service',
+    purpose: 'TCP routing for an API gateway',
     template: { Parents: [{ Kind: 'api-gateway', Name: 'edge' }], Services: [{ Name: 'web' }] },
   },
-  'inline-certificate': { purpose: 'certificate of an API gateway', template: { Certificate: '', PrivateKey: '' } },
+  'inline-certificate': { purpose: 'TLS certificate for an API gateway', template: { Certificate: '', PrivateKey: '' } },
   'file-system-certificate': {
-    purpose: 'files with the certificate of an API gateway',
+    purpose: 'TLS certificate files for an API gateway',
     template: { Certificate: '/etc/tls/web.pem', PrivateKey: '/etc/tls/web.key' },
   },
   'jwt-provider': {
-    purpose: 'issuer of tokens that requests must have',
+    purpose: 'JWT issuer used to authenticate requests',
     template: { Issuer: 'https://login.example.com', JSONWebKeySet: { Remote: { URI: 'https://login.example.com/keys' } } },
   },
 });
@@ -138,6 +138,6 @@ export function assertSameEntry(text: string, kind: string, name: string): void 
   const getField = (target: string) => Object.entries(e ?? {}).find(([m]) => m.toLowerCase() === target)?.[1];
   const fixed = entryKinds[kind]?.name;
   if (getField('kind') !== kind || (getField('name') ?? fixed) !== name) {
-    throw new Error(`This document must keep the kind "${kind}" and the name "${name}". For another entry, select "Clone".`);
+    throw new Error(`Kind must be "${kind}" and Name must be "${name}". To use a different kind or name, create a new config entry.`);
   }
 }

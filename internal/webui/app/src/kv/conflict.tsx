@@ -3,7 +3,7 @@ import { useState } from 'preact/hooks';
 import { countConflicts, mergedLines, mergeThreeWay, resolveWithSides, type Hunk, type Resolution } from './merge.ts';
 
 interface Props {
-  /** The three versions: the draft's base, the key's current value, and the draft. */
+  /** Three-way comparison: the draft's base, the key's current value, and the draft. */
   base: string;
   theirs: string;
   mine: string;
@@ -24,15 +24,15 @@ export function ConflictResolver({ base, theirs, mine, onResolve: done }: Props)
     <section class="conflict" aria-label="Conflict">
       <p role="status">
         {countConflicts(parts) === 0
-          ? 'Your changes and theirs are in different lines. The merged text contains both.'
+          ? 'No conflicts. The merged version includes both your changes and theirs.'
           : unresolved > 0
-            ? `Both changed the same lines in ${unresolved === 1 ? 'one place' : `${unresolved} places`}. Select the lines that remain.`
-            : 'All lines are selected.'}
+            ? `${unresolved === 1 ? '1 conflict' : `${unresolved} conflicts`} to resolve. Select the lines to keep.`
+            : 'All conflicts resolved.'}
       </p>
-      <div class="three" role="table" aria-label="The three versions" tabIndex={0}>
+      <div class="three" role="table" aria-label="Three-way comparison" tabIndex={0}>
         <div role="row" class="heads">
-          <b role="columnheader">As you read it</b>
-          <b role="columnheader">Theirs, now</b>
+          <b role="columnheader">Original</b>
+          <b role="columnheader">Theirs (current)</b>
           <b role="columnheader">Yours</b>
         </div>
         {parts.map((p, i) => (
@@ -49,7 +49,7 @@ export function ConflictResolver({ base, theirs, mine, onResolve: done }: Props)
         <button type="button" class="main" disabled={!result} onClick={() => done(result!.join('\n'), 'merged')}>
           Use merged
         </button>
-        <span>Nothing is written before you save. The text that you do not use stays in the history of this tab.</span>
+        <span>Nothing is written until you save. The version you discard is kept in this tab’s history.</span>
       </footer>
     </section>
   );
@@ -60,7 +60,7 @@ function HunkRow({ part, first, last, choice, set }: { part: Hunk; first: boolea
     const head = first ? 0 : contextLines;
     const tail = last ? 0 : contextLines;
     const n = part.base.length - head - tail;
-    const text = n > 1 ? [...part.base.slice(0, head), `… ${n} equal lines`, ...part.base.slice(part.base.length - tail)] : part.base;
+    const text = n > 1 ? [...part.base.slice(0, head), `… ${n} unchanged lines`, ...part.base.slice(part.base.length - tail)] : part.base;
     return (
       <div role="row" class="same">
         {[0, 1, 2].map(i => (

@@ -88,12 +88,12 @@ function checkJSON(text: string): ParseError | null {
   const skipSpace = () => {
     while (at < text.length && ' \t\n\r'.includes(text[at]!)) at++;
   };
-  const describeCurrent = () => (at < text.length ? JSON.stringify(String.fromCodePoint(text.codePointAt(at)!)) : 'the end');
+  const describeCurrent = () => (at < text.length ? JSON.stringify(String.fromCodePoint(text.codePointAt(at)!)) : 'end of input');
   const scanString = () => {
     const from = at++;
     for (; text[at] !== '"'; at++) {
-      if (at >= text.length || text[at] === '\n') fail('this string has no closing quote', from);
-      if (text.charCodeAt(at) < 0x20) fail('a control character in a string must be escaped');
+      if (at >= text.length || text[at] === '\n') fail('unterminated string', from);
+      if (text.charCodeAt(at) < 0x20) fail('unescaped control character in string');
       if (text[at] !== '\\') continue;
       at++;
       if (text[at] === 'u' && /^[\da-fA-F]{4}$/.test(text.slice(at + 1, at + 5))) at += 4;
@@ -123,16 +123,16 @@ function checkJSON(text: string): ParseError | null {
       return true;
     }
     const word = /^(true|false|null|-?(0|[1-9]\d*)(\.\d+)?([eE][+-]?\d+)?)(?![\w.+-])/.exec(text.slice(at, at + 400));
-    if (!word) fail(c === "'" ? 'strings need double quotes' : `expected a value, found ${describeCurrent()}`);
+    if (!word) fail(c === "'" ? 'strings must use double quotes' : `expected a value, found ${describeCurrent()}`);
     at += word![0].length;
     return true;
   };
   const scanName = () => {
     skipSpace();
-    if (text[at] !== '"') fail(text[at] === '}' ? 'no comma is allowed before }' : `expected a name in double quotes, found ${describeCurrent()}`);
+    if (text[at] !== '"') fail(text[at] === '}' ? 'trailing comma before }' : `expected a double-quoted property name, found ${describeCurrent()}`);
     scanString();
     skipSpace();
-    if (text[at] !== ':') fail(`expected a colon after the name, found ${describeCurrent()}`);
+    if (text[at] !== ':') fail(`expected a colon after the property name, found ${describeCurrent()}`);
     at++;
   };
   try {
@@ -145,7 +145,7 @@ function checkJSON(text: string): ParseError | null {
       skipSpace();
       const inside = open[open.length - 1];
       if (!inside) {
-        if (at < text.length) fail(`expected the end, found ${describeCurrent()}`);
+        if (at < text.length) fail(`expected end of input, found ${describeCurrent()}`);
         return null;
       }
       const close = inside === '{' ? '}' : ']';
@@ -155,7 +155,7 @@ function checkJSON(text: string): ParseError | null {
       } else if (text[at] === ',') {
         at++;
         skipSpace();
-        if (text[at] === close) fail(`no comma is allowed before ${close}`);
+        if (text[at] === close) fail(`trailing comma before ${close}`);
         if (inside === '{') scanName();
         complete = false;
       } else {
@@ -197,7 +197,7 @@ function checkBrackets(format: 'HCL' | 'TOML', text: string): ParseError | null 
       at = indexOrEnd(text, '\n', at);
     } else if (format === 'HCL' && peek(2) === '/*') {
       const to = text.indexOf('*/', at + 2);
-      if (to < 0) return parseErrorAt(text, at, 'this comment has no end');
+      if (to < 0) return parseErrorAt(text, at, 'unterminated comment');
       at = to + 1;
     } else if (format === 'HCL' && peek(2) === '<<') {
       const word = /^<<[-~]?\s*"?(\w+)"?[^\n]*\n/.exec(text.slice(at, at + 200));
@@ -205,11 +205,11 @@ function checkBrackets(format: 'HCL' | 'TOML', text: string): ParseError | null 
       const close = new RegExp(`^[ \\t]*${word[1]}[ \\t]*$`, 'm');
       const body = text.slice(at + word[0].length);
       const found = close.exec(body);
-      if (!found) return parseErrorAt(text, at, `this text has no end: ${word[1]} on a line of its own is missing`);
+      if (!found) return parseErrorAt(text, at, `unterminated heredoc: expected ${word[1]} on its own line`);
       at += word[0].length + found.index + found[0].length - 1;
     } else if (format === 'TOML' && (peek(3) === '"""' || peek(3) === "'''")) {
       const to = text.indexOf(peek(3), at + 3);
-      if (to < 0) return parseErrorAt(text, at, 'this string has no closing quotes');
+      if (to < 0) return parseErrorAt(text, at, 'unterminated multiline string');
       at = to + 2;
       while (text[at + 1] === c) at++;
     } else if (c === '"' || (format === 'TOML' && c === "'")) {
@@ -221,18 +221,18 @@ function checkBrackets(format: 'HCL' | 'TOML', text: string): ParseError | null 
         else if (braces > 0 && text[at] === '}') braces--;
         else if (text[at] === c && braces === 0) break;
       }
-      if (text[at] !== c) return parseErrorAt(text, from, 'this string has no closing quote');
+      if (text[at] !== c) return parseErrorAt(text, from, 'unterminated string');
     } else if (c === '{' || c === '[' || c === '(') {
       open.push({ bracket: c, at });
     } else if (closing[c]) {
       const last = open.pop();
-      if (!last) return parseErrorAt(text, at, `${c} without ${closing[c]}`);
+      if (!last) return parseErrorAt(text, at, `${c} without a matching ${closing[c]}`);
       if (last.bracket !== closing[c])
-        return parseErrorAt(text, at, `${c} does not close ${last.bracket} of line ${parseErrorAt(text, last.at, '').line}`);
+        return parseErrorAt(text, at, `${c} does not match ${last.bracket} on line ${parseErrorAt(text, last.at, '').line}`);
     }
   }
   const last = open.pop();
-  return last ? parseErrorAt(text, last.at, `${last.bracket} is not closed`) : null;
+  return last ? parseErrorAt(text, last.at, `unclosed ${last.bracket}`) : null;
 }
 
 function indexOrEnd(text: string, needle: string, from: number): number {

@@ -41,19 +41,19 @@ export function KeyHistory({ name, index, value, masked, onRestore, onEdit }: Pr
       return {
         id: `${v.ModifyIndex}`,
         at: v.Time ? Date.parse(v.Time) : 0,
-        title: v.Deleted ? 'deleted' : !older ? 'oldest kept version' : older.Deleted ? 'created again' : i === 0 ? 'present version' : 'changed',
+        title: v.Deleted ? 'deleted' : !older ? 'oldest retained version' : older.Deleted ? 'recreated' : i === 0 ? 'current version' : 'changed',
         before: older && !older.Deleted ? decodeBase64(older.Value) : undefined,
         value: v.Deleted ? undefined : decodeBase64(v.Value),
       };
     });
-    const discarded = loadDiscardedTexts(route.value.dc, name).map((a): Item => ({ id: `own ${a.at}`, at: a.at, title: 'your text, not saved', before: value, value: encodeText(a.text) }));
+    const discarded = loadDiscardedTexts(route.value.dc, name).map((a): Item => ({ id: `own ${a.at}`, at: a.at, title: 'your unsaved draft', before: value, value: encodeText(a.text) }));
     return [...discarded, ...saved];
   }, [versions, value]);
   if (items.length < 2 && !items.some(i => i.id.startsWith('own'))) return null;
   return (
     <section class="past" aria-label="History">
       <h2>History</h2>
-      {onRestore && versions.some(v => !v.Deleted) && <p class="notice">The key was deleted. <button type="button" onClick={onRestore}>Restore</button></p>}
+      {onRestore && versions.some(v => !v.Deleted) && <p class="notice">This key was deleted. <button type="button" onClick={onRestore}>Restore</button></p>}
       {items.map((item, i) => {
         const text = item.value && decodeText(item.value);
         return (

@@ -122,9 +122,9 @@ export function KeyPage({ name, active }: { name: string; active: boolean }) {
   const saveDraft = async () => {
     if (!current || saving) return;
     if (conflict) return setMerging(true);
-    if (!unsaved) return showToast('Nothing has changed');
+    if (!unsaved) return showToast('No changes to save');
     const raw = restoreLineEndings(current.text, current.base ?? ''), bytes = encodeText(raw);
-    if (bytes.length > maxValueBytes) return showToast(`Not saved: the value is ${formatBytes(bytes.length - maxValueBytes)} longer than the limit of ${formatBytes(maxValueBytes)}`, { failed: true });
+    if (bytes.length > maxValueBytes) return showToast(`Not saved: the value is ${formatBytes(bytes.length - maxValueBytes)} over the ${formatBytes(maxValueBytes)} limit`, { failed: true });
     setSaving(true);
     lastWritten.current = raw;
     const before = value, flags = current.flags, expires = row?.Expires;
@@ -148,13 +148,13 @@ export function KeyPage({ name, active }: { name: string; active: boolean }) {
     if (what === 'mine' && now.text !== null) storeDiscardedText(dc, name, normalizeLineEndings(now.text));
     setMerging(false);
     setDraft({ ...newDraft(now), text });
-    if (what === 'merged') showToast('Merged. Look at the text, then save it');
+    if (what === 'merged') showToast('Changes merged. Review the result, then save');
   };
   const uploadFile = async () => {
     const file = await pickFile();
     if (!file) return;
     const bytes = new Uint8Array(await file.arrayBuffer());
-    if (bytes.length > maxValueBytes) throw new Error(`${escapeInvisible(file.name)} is ${formatBytes(bytes.length - maxValueBytes)} longer than the limit of ${formatBytes(maxValueBytes)}`);
+    if (bytes.length > maxValueBytes) throw new Error(`${escapeInvisible(file.name)} is ${formatBytes(bytes.length - maxValueBytes)} over the ${formatBytes(maxValueBytes)} limit`);
     const index = await saveKey(name, bytes, now.flags, now.index, row?.Expires), before = value;
     setDraft(undefined);
     setEditing(false);
@@ -164,17 +164,17 @@ export function KeyPage({ name, active }: { name: string; active: boolean }) {
   const session = useSession(row?.Session);
   const breakLock = async () => {
     const s = session!;
-    const deletes = s.Behavior === 'delete' ? 'its locked keys are deleted' : 'its other locks are released, too';
-    const title = `Break the lock of ${escapeInvisible(name)}?`;
-    const text = `This ends the session ${escapeInvisible(s.Name || s.ID)} on ${escapeInvisible(s.Node)}: ${deletes}. The holder may continue to work until it notices.`;
+    const deletes = s.Behavior === 'delete' ? 'deletes the keys it has locked' : 'releases all of its locks';
+    const title = `Break the lock on ${escapeInvisible(name)}?`;
+    const text = `This destroys session ${escapeInvisible(s.Name || s.ID)} on ${escapeInvisible(s.Node)} and ${deletes}. The lock holder might keep running until it notices that the lock is gone.`;
     if (await confirmDialog({ title, text, confirmLabel: 'Break lock', command: `ctl session destroy ${s.ID}` })) await put(encodePath`session/destroy/${s.ID}`);
   };
 
   const binary = !!value && now.text === null;
   const hidden = !row && missingRuleSignal([{ resource: 'key', name, access: 'read' }]).value !== '';
-  const disabledReason = denied || hidden ? 'you may not read this key' : binary ? 'the value is not text' : '';
+  const disabledReason = denied || hidden ? 'you do not have permission to read this key' : binary ? 'the value is binary' : '';
   const operations: Operation[] = editing
-    ? [{ action: 'save', label: 'Save', permissions: keyWritePermissions(name), disabledReason: saving ? 'it is being saved' : merging ? 'choose a version first' : '', run: saveDraft }]
+    ? [{ action: 'save', label: 'Save', permissions: keyWritePermissions(name), disabledReason: saving ? 'a save is in progress' : merging ? 'resolve the conflict first' : '', run: saveDraft }]
     : [{ action: 'edit', label: row || !loaded ? 'Edit' : 'Create', permissions: keyWritePermissions(name), disabledReason, run: startEditing }];
   const extraOperations: Operation[] = !row || editing ? [] : [
     { action: 'copy', label: 'Copy', disabledReason, run: () => copyToClipboard(now.text ?? '') },
@@ -198,16 +198,16 @@ export function KeyPage({ name, active }: { name: string; active: boolean }) {
         {editing && <button type="button" onClick={closeEditor}>{dirty ? 'Close editor' : 'Close'}<kbd>esc</kbd></button>}
         {editing && dirty && <button type="button" onClick={discardDraft}>Discard</button>}
       </header>
-      <LoadNotice source={live} emptyText={editing ? undefined : `There is no key ${escapeInvisible(name)}.`} />
+      <LoadNotice source={live} emptyText={editing ? undefined : `Key ${escapeInvisible(name)} not found.`} />
       {row && <KeyProperties row={row} value={value!} session={session} />}
       {!editing && dirty && (
         <p class="notice" role="status">
-          You have an unsaved text from <TimeAgo at={current!.at} />. <button type="button" onClick={() => void startEditing()}>Continue</button> <button type="button" onClick={discardDraft}>Discard</button>
+          You have an unsaved draft from <TimeAgo at={current!.at} />. <button type="button" onClick={() => void startEditing()}>Continue editing</button> <button type="button" onClick={discardDraft}>Discard</button>
         </p>
       )}
       {editing && conflict && !merging && (
         <p class="notice changed" role="alert">
-          {now.exists ? 'Another writer has changed this key since you began.' : 'The key was deleted since you began.'} <button type="button" onClick={() => setMerging(true)}>{now.text === null ? 'Decide' : 'Compare'}</button>
+          {now.exists ? 'Someone else changed this key while you were editing.' : 'This key was deleted while you were editing.'} <button type="button" onClick={() => setMerging(true)}>{now.text === null ? 'Resolve' : 'Compare'}</button>
         </p>
       )}
       {editing && merging && current ? (
@@ -215,8 +215,8 @@ export function KeyPage({ name, active }: { name: string; active: boolean }) {
           <ConflictResolver key={`${now.index}`} base={normalizeLineEndings(current.base ?? '')} theirs={normalizeLineEndings(now.text)} mine={current.text} onResolve={resolveConflict} />
         ) : conflict ? (
           <p class="notice" role="alert">
-            {now.exists ? 'The key now has a value that is not text.' : 'The key no longer exists.'}{' '}
-            <button type="button" onClick={() => resolveConflict(current.text, 'mine')}>{now.exists ? 'Use mine' : 'Create it again'}</button>{' '}
+            {now.exists ? 'The key now has a binary value.' : 'The key no longer exists.'}{' '}
+            <button type="button" onClick={() => resolveConflict(current.text, 'mine')}>{now.exists ? 'Use mine' : 'Recreate key'}</button>{' '}
             <button type="button" onClick={discardDraft}>Discard mine</button>
           </p>
         ) : (
@@ -226,7 +226,7 @@ export function KeyPage({ name, active }: { name: string; active: boolean }) {
         <ValueEditor name={name} text={current.text} raw={current.base} format={format} setFormat={setFormat} onSave={() => void saveDraft().catch((e: Error) => showToast(e.message, { failed: true }))}
           onEscape={closeEditor} onChange={text => setDraft({ ...current, text, at: agentNow() })} />
       ) : !row ? null : masked ? (
-        <p class="notice">The value is covered, because the name looks like that of a secret. <button type="button" onClick={() => setMasked(false)}>Show it</button></p>
+        <p class="notice">This value is hidden because the key name suggests that it is a secret. <button type="button" onClick={() => setMasked(false)}>Show value</button></p>
       ) : (
         <ValueViewer value={value!} text={now.text} format={format} setFormat={setFormat} />
       )}
@@ -253,7 +253,7 @@ function usePersistedDraft(dc: string, name: string, draft: Draft | undefined): 
     if (secret.current && !token.value) return;
     if (storeDraft(dc, name, latest.current) || warned.current) return;
     warned.current = true;
-    showToast('The browser has no space for a copy of this text: save it before you reload', { failed: true });
+    showToast('Cannot store your draft because browser storage is full. Save your changes before reloading', { failed: true });
   };
   useEffect(() => {
     const timer = setTimeout(persist, 300);
@@ -277,7 +277,7 @@ function AwaitNewValue({ retrySave, stopWaiting, name, index }: { retrySave(): P
     }, 1000);
     return () => clearTimeout(timer);
   }, [index]);
-  return <p class="notice" role="status">The key has changed. Reading the new value…</p>;
+  return <p class="notice" role="status">The key has changed. Loading the new value…</p>;
 }
 
 /** Returns the session that holds the key's lock. */
@@ -298,11 +298,11 @@ function KeyProperties({ row, value, session }: { row: Row; value: Uint8Array; s
   return (
     <PropertyList items={[
       ['Size', decodeText(value) === null && formatBytes(value.length)],
-      ['Index', String(row.ModifyIndex)],
-      ['Created', String(row.CreateIndex)],
+      ['Modify index', String(row.ModifyIndex)],
+      ['Create index', String(row.CreateIndex)],
       ['Flags', Number(row.Flags) !== 0 && String(row.Flags)],
-      ['Locked by', row.Session && <>{session ? `${escapeInvisible(session.Name || session.ID)} on ${escapeInvisible(session.Node)}` : row.Session}; saving does not need the lock</>],
-      ['Deleted in', row.Expires && <time title={new Date(row.Expires).toISOString()}>{formatDuration(row.Expires - agentNow())}</time>],
+      ['Locked by', row.Session && <>{session ? `${escapeInvisible(session.Name || session.ID)} on ${escapeInvisible(session.Node)}` : row.Session} (you can save without holding the lock)</>],
+      ['Expires in', row.Expires && <time title={new Date(row.Expires).toISOString()}>{formatDuration(row.Expires - agentNow())}</time>],
     ]} />
   );
 }
@@ -330,12 +330,12 @@ function ValueViewer({ value, text, format, setFormat }: { value: Uint8Array; te
   return (
     <div class="value">
       {modes.length > 1 && (
-        <span class="buttons" role="group" aria-label="Display">
+        <span class="buttons" role="group" aria-label="Display mode">
           {modes.map(f => <button type="button" key={f} aria-pressed={f === mode} onClick={() => setMode(f)}>{f}</button>)}
         </span>
       )}
       {value.length === 0 ? <p class="notice">The value is empty.</p> : <pre tabIndex={0} aria-label="Value">{escapeInvisible(shown)}</pre>}
-      {more && <p class="notice">This is the beginning of {formatBytes(value.length)}. <button type="button" onClick={() => setShowAll(true)}>Show all</button></p>}
+      {more && <p class="notice">Preview truncated. The full value is {formatBytes(value.length)}. <button type="button" onClick={() => setShowAll(true)}>Show all</button></p>}
       {text !== null && value.length > 0 && <EditorStatusBar text={text} raw={text} format={format} setFormat={setFormat} syntaxError={syntaxError} />}
     </div>
   );

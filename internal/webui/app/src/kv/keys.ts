@@ -32,7 +32,7 @@ export function selectionAfterRemoval(removed: string, lines: readonly string[],
 /** Returns why a key name is invalid, or "". */
 export function validateKeyName(key: string): string {
   if (key === '') return 'Enter a name.';
-  if (key.startsWith('/')) return 'A key does not begin with a slash.';
+  if (key.startsWith('/')) return 'A key cannot start with a slash.';
   return '';
 }
 

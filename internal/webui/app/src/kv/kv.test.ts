@@ -284,8 +284,8 @@ test('an export can be imported', () => {
 
 test('invalid files are rejected', () => {
   for (const [text, want] of [
-    ['', 'it contains no keys'], ['[]', 'it contains no keys'], ['{}', 'expected a list'], ['[\n{"key": }]', 'line 2, column 9'], ['[{}]', 'entry 1 has no key'],
-    ['[{"key": "a"}, {"key": "a"}]', 'entry 2 (a): the key occurs twice'], ['[{"key": "a", "flags": -1}]', 'flags must be'],
+    ['', 'the file contains no keys'], ['[]', 'the file contains no keys'], ['{}', 'expected a list'], ['[\n{"key": }]', 'line 2, column 9'], ['[{}]', 'entry 1: missing key'],
+    ['[{"key": "a"}, {"key": "a"}]', 'entry 2 (a): duplicate key'], ['[{"key": "a", "flags": -1}]', 'flags must be'],
     ['[{"key": "a", "flags": 18446744073709551616}]', 'flags must be'], ['[{"key": "a", "value": "%"}]', 'base64'], ['[{"key": "a", "value": 1}]', 'base64'],
   ] as const) {
     let got = 'no error';

@@ -56,7 +56,7 @@ export const keyWritePermissions = (key: string): Permission[] => [{ resource: '
 async function readKeyOrPrefix(key: string): Promise<KVEntry[]> {
   if (!key.endsWith('/')) return readKeys([key]);
   const n = (await listKeyNames(key)).length;
-  if (n > maxKeysPerOperation) throw new Error(`${escapeInvisible(key)} contains ${pluralize(n, 'key')}, more than the limit of ${pluralize(maxKeysPerOperation, 'key')}: use ctl kv`);
+  if (n > maxKeysPerOperation) throw new Error(`${escapeInvisible(key)} contains ${pluralize(n, 'key')}, but the web UI can handle at most ${pluralize(maxKeysPerOperation, 'key')}. Use ctl kv instead.`);
   return readPrefix(key);
 }
 
@@ -73,7 +73,7 @@ export async function applyWithUndo(groups: readonly Op[][], before: readonly KV
 
 /** Returns a warning if a change does not fit in one transaction. */
 const nonAtomicWarning = (groups: readonly Op[][]) =>
-  groups.reduce((n, g) => n + g.length, 0) > maxTxnOps ? 'These are too many for one transaction: it stops at the first key that has changed, and the keys before it stay changed.' : '';
+  groups.reduce((n, g) => n + g.length, 0) > maxTxnOps ? 'This change is too large for one transaction. If someone else modifies one of these keys, the operation stops there and earlier writes are not rolled back.' : '';
 
 /** Prompts for the name of a key or prefix. With needsWrite, the token must be allowed to write it. */
 function promptForName(title: string, hint: string, initial: string, submitLabel: string, validate: (name: string) => string, needsWrite = true): Promise<string | undefined> {
@@ -93,7 +93,7 @@ function NameForm({ hint, initial, submitLabel, validate, needsWrite, close }: N
   const [name, setName] = useState(initial);
   const [tried, setTried] = useState(false);
   const nameError = validate(name), rule = !nameError && needsWrite ? missingRuleSignal(keyWritePermissions(name)).value : '';
-  const problem = nameError || (rule && `Your token may not write this key. It lacks ${escapeInvisible(rule)}`);
+  const problem = nameError || (rule && `You do not have permission to write this key. Required rule: ${escapeInvisible(rule)}`);
   const submit = (e: Event) => {
     e.preventDefault();
     setTried(true);
@@ -116,10 +116,10 @@ function NameForm({ hint, initial, submitLabel, validate, needsWrite, close }: N
 
 /** Prompts for a name and opens the editor. */
 export async function createKey(prefix: string): Promise<void> {
-  const name = await promptForName('New key', 'Name; a slash begins a level', prefix, 'Write value', name => validateKeyName(name) || (name.endsWith('/') ? 'Add a name after the slash.' : ''));
+  const name = await promptForName('New key', 'Key name (use / to create folders)', prefix, 'Continue', name => validateKeyName(name) || (name.endsWith('/') ? 'Add a name after the slash.' : ''));
   if (name === undefined) return;
   const [existing] = await readKeys([name]);
-  if (existing) showToast(`${escapeInvisible(name)} exists already`);
+  if (existing) showToast(`${escapeInvisible(name)} already exists`);
   else storeDraft(route.value.dc, name, { text: '', base: null, flags: 0, index: 0, at: Date.now() });
   await navigate(keyURL(name));
 }
@@ -127,12 +127,12 @@ export async function createKey(prefix: string): Promise<void> {
 /** Renames or copies a key, or all keys with a prefix. */
 export async function renameOrCopy(from: string, rename: boolean): Promise<void> {
   const verb = rename ? 'Rename' : 'Copy';
-  const to = await promptForName(`${verb} ${escapeInvisible(from)}`, rename ? 'New name' : 'Name of the copy', from, verb, name => validateMove(from, name));
+  const to = await promptForName(`${verb} ${escapeInvisible(from)}`, rename ? 'New name' : 'Destination', from, verb, name => validateMove(from, name));
   if (to === undefined) return;
   const [entries, targetEntries] = await Promise.all([readKeyOrPrefix(from), readKeyOrPrefix(to)]);
   if (entries.length === 0) throw new Error(`${escapeInvisible(from)} no longer exists`);
   const p = planMove(entries, from, to, targetEntries, rename);
-  if (p.groups.length === 0) return showToast(`${escapeInvisible(to)} has the same values already`);
+  if (p.groups.length === 0) return showToast(`${escapeInvisible(to)} already has the same values`);
   const command = `ctl kv ${rename ? 'mv' : 'cp'}${from.endsWith('/') ? ' -recurse' : ''}${p.overwritten.length > 0 || p.locked.length > 0 ? ' -force' : ''} ${formatPositionalArgs(from, to)}`;
   const options = { title: `${verb} ${escapeInvisible(from)} to ${escapeInvisible(to)}?`, confirmLabel: verb, command, undoable: true };
   if ((entries.length > 1 || p.overwritten.length > 0 || p.locked.length > 0) && !(await confirmPlan(options, p, entries.map(e => e.key)))) return;
@@ -147,10 +147,10 @@ function confirmPlan(options: Omit<ConfirmOptions, 'text' | 'list'>, p: Plan, ke
     ...options,
     text: (
       <>
-        {pluralize(keys.length, 'key')}.
-        {old.length > 0 && <> <b>{pluralize(old.length, 'existing key')} overwritten:</b> {escapeInvisible(summarizeKeys(old))}.</>}
-        {p.unchanged.length > 0 && ` ${pluralize(p.unchanged.length, 'key')} with the same value already.`}
-        {p.locked.length > 0 && ` The locks of ${pluralize(p.locked.length, 'key')} are lost.`} {nonAtomicWarning(p.groups)}
+        This affects {pluralize(keys.length, 'key')}.
+        {old.length > 0 && <> <b>{pluralize(old.length, 'existing key')} will be overwritten:</b> {escapeInvisible(summarizeKeys(old))}.</>}
+        {p.unchanged.length > 0 && ` ${pluralize(p.unchanged.length, 'key')} already up to date.`}
+        {p.locked.length > 0 && ` ${pluralize(p.locked.length, 'lock')} will be lost.`} {nonAtomicWarning(p.groups)}
       </>
     ),
     list: keys.map(escapeInvisible),
@@ -163,10 +163,10 @@ export async function deleteKeys(targets: string[]): Promise<void> {
   const roots = targets.filter(t => !targets.some(p => p !== t && p.endsWith('/') && t.startsWith(p)));
   const listed = await Promise.all(roots.map(async t => (t.endsWith('/') ? listKeyNames(t) : [t])));
   const count = listed.reduce((n, l) => n + l.length, 0);
-  const title = roots.length === 1 ? (roots[0]!.endsWith('/') ? `all keys below ${escapeInvisible(roots[0]!)}` : escapeInvisible(roots[0]!)) : `${pluralize(roots.length, 'selected item')}`;
+  const title = roots.length === 1 ? (roots[0]!.endsWith('/') ? `all keys under ${escapeInvisible(roots[0]!)}` : escapeInvisible(roots[0]!)) : `${pluralize(roots.length, 'selected item')}`;
   const command = roots.map(t => `ctl kv delete ${t.endsWith('/') ? '-recurse ' : ''}${formatPositionalArgs(t)}`).join(' && ');
   if (count > maxKeysPerOperation) {
-    const text = `${pluralize(count, 'key')} are too many to be restored: this cannot be undone.`;
+    const text = `This deletes ${pluralize(count, 'key')}, too many to restore. You cannot undo this.`;
     if (!(await confirmDialog({ title: `Delete ${title}?`, text, list: listed.flat().slice(0, 1000).map(escapeInvisible), command, confirmLabel: 'Delete', typeToConfirm: roots[0] }))) return;
     for (const t of roots) await del(encodePath`kv/${t}`, { query: { recurse: t.endsWith('/') } });
     return showToast(`${pluralize(count, 'key')} deleted`);
@@ -186,21 +186,21 @@ export async function deleteKeys(targets: string[]): Promise<void> {
 /** Rewrites the last value of a deleted key. */
 export async function restoreKey(key: string): Promise<void> {
   const last = (await fetchVersions(key)).find(v => !v.Deleted);
-  if (!last) throw new Error(`The servers no longer keep a value of ${escapeInvisible(key)}`);
+  if (!last) throw new Error(`Cannot restore ${escapeInvisible(key)}: its previous versions are no longer retained`);
   await applyWithUndo([[{ verb: 'cas', key, value: decodeBase64(last.Value), flags: last.Flags, index: 0 }]], [], `${escapeInvisible(key)} restored`);
 }
 
 /** Lists the deleted keys under a prefix, so that they can be restored. */
 export async function showDeletedKeys(prefix: string): Promise<void> {
   const all = await fetchDeletedKeys(prefix);
-  await showDialog<void>(prefix ? `Deleted keys below ${escapeInvisible(prefix)}` : 'Deleted keys', close => <DeletedKeys deletions={all} close={() => close()} />);
+  await showDialog<void>(prefix ? `Deleted keys under ${escapeInvisible(prefix)}` : 'Deleted keys', close => <DeletedKeys deletions={all} close={() => close()} />);
 }
 
 function DeletedKeys({ deletions, close }: { deletions: Deletion[]; close(): void }) {
   const [restored, setRestored] = useState<readonly string[]>([]);
   return (
     <>
-      {deletions.length === 0 && <p>There are none. The servers keep the last values of deleted keys for a while.</p>}
+      {deletions.length === 0 && <p>No recently deleted keys. The servers retain deleted keys for a limited time.</p>}
       <ul class="deleted">
         {deletions.map(d => (
           <li key={d.Key}>
@@ -220,7 +220,7 @@ function DeletedKeys({ deletions, close }: { deletions: Deletion[]; close(): voi
 export async function deletePrefixValue(key: string): Promise<void> {
   const entries = await readKeys([key]);
   if (entries.length === 0) throw new Error(`${escapeInvisible(key)} no longer has a value`);
-  await applyWithUndo(planDelete(entries).groups, entries, `The value of ${escapeInvisible(key)} deleted`, 'Restored');
+  await applyWithUndo(planDelete(entries).groups, entries, `Deleted the value of ${escapeInvisible(key)}`, 'Restored');
   await navigate(keyURL(key), { replace: true });
 }
 
@@ -262,35 +262,35 @@ export async function importKeys(): Promise<void> {
   } catch (e) {
     throw new Error(`${escapeInvisible(file.name)}: ${(e as Error).message}. Nothing was written.`);
   }
-  if (keys.length > maxKeysPerOperation) throw new Error(`${escapeInvisible(file.name)} contains ${pluralize(keys.length, 'key')}, more than the limit of ${pluralize(maxKeysPerOperation, 'key')}: use ctl kv import`);
+  if (keys.length > maxKeysPerOperation) throw new Error(`${escapeInvisible(file.name)} contains ${pluralize(keys.length, 'key')}, but the web UI can import at most ${pluralize(maxKeysPerOperation, 'key')}. Use ctl kv import instead.`);
   const existing = await readKeys(keys.map(k => k.key));
   const p = planImport(keys, existing);
-  if (p.groups.length === 0) return showToast(`Nothing to do: ${pluralize(keys.length, 'key')} of ${escapeInvisible(file.name)} exist with the same values`);
+  if (p.groups.length === 0) return showToast(`Nothing to import from ${escapeInvisible(file.name)}: ${pluralize(keys.length, 'key')} already up to date`);
   const written = p.groups.flat().map(o => o.key);
   const rule = await fetchMissingRule(written.flatMap(keyWritePermissions));
-  if (rule) throw new Error(`Nothing was written. Your token lacks ${rule}`);
+  if (rule) throw new Error(`Nothing was written. Your token is missing the rule ${rule}`);
   const options = { title: `Import ${escapeInvisible(file.name)}?`, confirmLabel: 'Import', command: `ctl kv import ${shellQuote(`@${file.name}`)}`, undoable: true };
   if (await confirmPlan(options, p, written)) await applyWithUndo(p.groups, existing, `${pluralize(written.length, 'key')} imported`);
 }
 
 /** Shows a diff of the values of two keys or prefixes. */
 export async function compareKeys(a: string, b?: string): Promise<void> {
-  const other = b ?? (await promptForName(`Compare ${escapeInvisible(a)} with`, 'Name', a, 'Compare', name => (name === a ? 'Enter another name.' : validateKeyName(name)), false));
+  const other = b ?? (await promptForName(`Compare ${escapeInvisible(a)} with`, 'Name', a, 'Compare', name => (name === a ? 'Enter a different name.' : validateKeyName(name)), false));
   if (other === undefined) return;
   const [sourceEntries, targetEntries] = await Promise.all([readKeyOrPrefix(a), readKeyOrPrefix(other)]);
   const pairs = new Map<string, [KVEntry?, KVEntry?]>();
   for (const e of sourceEntries) pairs.set(e.key.slice(a.length), [e]);
   for (const e of targetEntries) pairs.set(e.key.slice(other.length), [pairs.get(e.key.slice(other.length))?.[0], e]);
   const differing = [...pairs].filter(([, [x, y]]) => !x || !y || x.flags !== y.flags || planMove([x], x.key, y.key, [y], false).unchanged.length === 0);
-  if (differing.length === 0) return showToast(`No difference: ${pluralize(pairs.size, 'key')}`);
+  if (differing.length === 0) return showToast(`No differences in ${pluralize(pairs.size, 'key')}`);
   await showDialog<void>(`${escapeInvisible(a)} and ${escapeInvisible(other)}`, close => (
     <>
-      <p>{differing.length} of {pluralize(pairs.size, 'key')} differ. − is {escapeInvisible(a)}, + is {escapeInvisible(other)}.</p>
+      <p>{differing.length} of {pluralize(pairs.size, 'key')} differ. Lines marked − are from {escapeInvisible(a)}, and lines marked + are from {escapeInvisible(other)}.</p>
       <div class="diffs" tabIndex={0}>
         {differing.sort().map(([name, [x, y]]) => (
           <section key={name}>
             {name && <h3>{escapeInvisible(name)}</h3>}
-            {!x ? <p>only in {escapeInvisible(other)}</p> : !y ? <p>only in {escapeInvisible(a)}</p> : x.flags !== y.flags && <p>flags {String(x.flags)} and {String(y.flags)}</p>}
+            {!x ? <p>Only in {escapeInvisible(other)}</p> : !y ? <p>Only in {escapeInvisible(a)}</p> : x.flags !== y.flags && <p>Flags differ: {String(x.flags)} and {String(y.flags)}</p>}
             <ValueDiff before={x?.value} after={y?.value} masked={looksSecret((x ?? y)!.key)} />
           </section>
         ))}
@@ -305,15 +305,15 @@ export async function compareKeys(a: string, b?: string): Promise<void> {
 export function ValueDiff({ before, after, masked }: { before?: Uint8Array; after?: Uint8Array; masked?: boolean }) {
   const none = new Uint8Array();
   const a = decodeText(before ?? none), b = decodeText(after ?? none);
-  if (masked) return <p class="faint">The values are covered, because they look like secrets.</p>;
-  if (a === null || b === null) return <p class="faint">{formatBytes(before?.length ?? 0)} → {formatBytes(after?.length ?? 0)}, not text</p>;
+  if (masked) return <p class="faint">Values are hidden because they might be secrets.</p>;
+  if (a === null || b === null) return <p class="faint">{formatBytes(before?.length ?? 0)} → {formatBytes(after?.length ?? 0)} (binary)</p>;
   const splitLines = (s: string) => (s === '' ? [] : normalizeLineEndings(s).split('\n'));
   const lines = unifiedDiff(splitLines(a), splitLines(b));
-  if (lines.length === 0) return <p class="faint">the same text</p>;
+  if (lines.length === 0) return <p class="faint">No text changes</p>;
   return (
-    <pre class="diff" tabIndex={0} aria-label="Difference">
+    <pre class="diff" tabIndex={0} aria-label="Diff">
       {lines.map((l, i) => l.mark === '…'
-        ? <i key={i}>… {l.hidden} equal lines{'\n'}</i>
+        ? <i key={i}>… {l.hidden} unchanged lines{'\n'}</i>
         : l.mark === ' ' ? `  ${l.text}\n` : l.mark === '-' ? <del key={i}>− {l.text}{'\n'}</del> : <ins key={i}>+ {l.text}{'\n'}</ins>)}
     </pre>
   );

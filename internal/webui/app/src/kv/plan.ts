@@ -96,11 +96,11 @@ const emptyPlan = (): Plan => ({ groups: [], created: [], overwritten: [], uncha
 /** Returns why keys cannot be copied or renamed from one name or prefix to another, or "". */
 export function validateMove(from: string, to: string): string {
   if (to === '') return 'Enter a name.';
-  if (to.startsWith('/')) return 'A key does not begin with a slash.';
-  if (to === from) return 'This is already its name.';
-  if (from.endsWith('/') && !to.endsWith('/')) return 'The new prefix must end with a slash, too.';
+  if (to.startsWith('/')) return 'A key cannot start with a slash.';
+  if (to === from) return 'Enter a different name.';
+  if (from.endsWith('/') && !to.endsWith('/')) return 'The new prefix must end with a slash.';
   if (from.endsWith('/') && (to.startsWith(from) || from.startsWith(to))) {
-    return 'One prefix contains the other: move the keys to a third prefix first.';
+    return 'The source and destination prefixes overlap. Move the keys to a temporary prefix first.';
   }
   return '';
 }
@@ -173,13 +173,13 @@ export function parseExport(text: string): ExportedKey[] {
   if (syntaxError) throw new Error(`line ${syntaxError.line}, column ${syntaxError.column}: ${syntaxError.text}`);
   const list: unknown = text.trim() === '' ? [] : parseJSON(text);
   if (!Array.isArray(list)) throw new Error('expected a list of {"key", "flags", "value"}');
-  if (list.length === 0) throw new Error('it contains no keys');
+  if (list.length === 0) throw new Error('the file contains no keys');
   const seen = new Set<string>();
   return list.map((item: unknown, i) => {
     const e = (typeof item === 'object' && item !== null ? item : {}) as { key?: unknown; flags?: unknown; value?: unknown };
-    if (typeof e.key !== 'string' || e.key === '') throw new Error(`entry ${i + 1} has no key`);
+    if (typeof e.key !== 'string' || e.key === '') throw new Error(`entry ${i + 1}: missing key`);
     const name = `entry ${i + 1} (${e.key})`;
-    if (seen.has(e.key)) throw new Error(`${name}: the key occurs twice`);
+    if (seen.has(e.key)) throw new Error(`${name}: duplicate key`);
     seen.add(e.key);
     const flags = e.flags ?? 0;
     if (!(typeof flags === 'bigint' || Number.isSafeInteger(flags)) || (flags as Uint) < 0 || (flags as Uint) > 0xffffffffffffffffn) {

@@ -76,7 +76,7 @@ export const fetchDeletedKeys = (prefix: string): Promise<Deletion[]> => emptyIf
 export class StaleIndexError extends Error {
   constructor(readonly keys: string[], written: number) {
     const others = keys.length > 1 ? ` and ${keys.length - 1} more` : '';
-    super(`${keys[0]}${others} changed in the meantime; ${written > 0 ? `${written} operations were done before` : 'nothing was changed'}`);
+    super(`${keys[0]}${others} changed concurrently; ${written > 0 ? `stopped after ${written} operations` : 'nothing was written'}`);
   }
 }
 

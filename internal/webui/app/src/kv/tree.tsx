@@ -80,7 +80,7 @@ export function useKeyTree(dc: string, open: string[], at: string): LiveRows<Tre
           out.set(key, internNode({ key, label: baseName(key), depth, branch: !!row.Dir, open: watches.has(key), current: key === shown.value }));
         }
         const state: LoadState = f.state.value;
-        const note = state.kind === 'refused' ? `not permitted: key:list on ${JSON.stringify(prefix)}` : '';
+        const note = state.kind === 'refused' ? `permission denied: requires key:list on ${JSON.stringify(prefix)}` : '';
         if (note && prefix !== '') out.set(`${prefix}\u0000`, internNode({ key: `${prefix}\u0000`, label: '', depth, branch: false, open: false, note }));
       }
       return out;

@@ -6,12 +6,12 @@ import { localDC, route, screenURLInDC } from '../ui/router.ts';
 import { Table, type Column } from '../ui/table.tsx';
 import { escapeInvisible, HealthBadge, healthSeverity } from '../ui/display.tsx';
 
-const formatReplicationCount = (d: Datacenter): string => (d.Copies.length === 0 ? '' : pluralize(d.Copies.length, 'copy').replace('copys', 'copies'));
+const formatReplicationCount = (d: Datacenter): string => (d.Copies.length === 0 ? '' : pluralize(d.Copies.length, 'replica'));
 
-const datacenterStatus = (d: Datacenter): string => ({ passing: 'healthy', warning: 'problems', critical: 'fails', maintenance: '' })[datacenterProblem(d).health];
+const datacenterStatus = (d: Datacenter): string => ({ passing: 'healthy', warning: 'degraded', critical: 'failing', maintenance: '' })[datacenterProblem(d).health];
 
 const columns: Column<Datacenter>[] = [
-  { title: 'Datacenter', text: d => d.Name, cell: d => <>{escapeInvisible(d.Name)}{d.Name === route.value.dc && <small> shown</small>}</>, width: 'minmax(16ch, 1fr)', fitContent: true },
+  { title: 'Datacenter', text: d => d.Name, cell: d => <>{escapeInvisible(d.Name)}{d.Name === route.value.dc && <small> current</small>}</>, width: 'minmax(16ch, 1fr)', fitContent: true },
   { title: 'State', text: datacenterStatus, sortValue: d => -healthSeverity(datacenterProblem(d).health), cell: d => <HealthBadge health={datacenterProblem(d).health} label={datacenterStatus(d)} />, width: '11ch' },
   { title: 'Leader', text: d => d.Leader || 'none', width: 'minmax(10ch, 1fr)' },
   { title: 'Servers', text: d => `${d.Servers.filter(s => !s.Error).length} of ${d.Servers.length}`, sortValue: d => -d.Servers.length, width: '8ch', alignRight: true },
@@ -20,7 +20,7 @@ const columns: Column<Datacenter>[] = [
     cell: d => (d.Failing ? <HealthBadge health="critical" count={d.Failing} /> : d.Failing === null ? '?' : '0'),
   },
   { title: 'RTT', text: d => (d.RoundTrip === null ? '' : formatLatency(d.RoundTrip * 1000)), sortValue: d => d.RoundTrip ?? Infinity, width: '8ch', alignRight: true, noHighlight: true },
-  { title: 'Copies', text: formatReplicationCount, width: '10ch', wideOnly: true },
+  { title: 'Replication', text: formatReplicationCount, width: '12ch', wideOnly: true },
   { title: 'Reason', text: d => datacenterProblem(d).text, width: 'minmax(14ch, 4fr)' },
 ];
 

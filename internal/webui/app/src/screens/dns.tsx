@@ -90,17 +90,17 @@ export default function DNS() {
           <option value="">any type</option>
           {recordTypes.map(t => <option key={t}>{t}</option>)}
         </select>
-        <button type="submit" class="main">Ask</button>
+        <button type="submit" class="main">Query</button>
       </form>
-      {!name && <p class="notice">Asks the DNS server of this agent. web.service.consul finds the healthy instances of a service, n1.node.consul the address of a node.</p>}
+      {!name && <p class="notice">Query this agent’s DNS server. Enter a name such as web.service.consul for a service’s healthy instances, or n1.node.consul for a node’s address.</p>}
       {failure && <p class="notice lost" role="status">{escapeInvisible(failure)}</p>}
       {a && <>
-        <PropertyList items={[['Answer', a.Code], ['Type', queriedType], ['Took', formatLatency(a.Seconds * 1000)], ['Size', `${a.Size} B`]]} />
+        <PropertyList items={[['Status', a.Code], ['Type', queriedType], ['Query time', formatLatency(a.Seconds * 1000)], ['Size', `${a.Size} B`]]} />
         {result.explanation && <p role="status">{escapeInvisible(result.explanation.text)}</p>}
         {result.explanation?.suspectToken && aclsEnabled.value && <>
-          <p>With access control, the agent answers only what its DNS token may read. This gives it one:</p>
+          <p>With ACLs enabled, DNS results include only what the agent’s DNS token can read. To create and set a DNS token, run:</p>
           <CopyableCommand text="ctl acl token create -templated-policy builtin/dns" />
-          <CopyableCommand text="ctl acl set-agent-token dns SECRET_OF_THE_NEW_TOKEN" />
+          <CopyableCommand text="ctl acl set-agent-token dns SECRET_ID" />
         </>}
         <RecordTable response={a} key={`${a.Name} ${a.Type}`} />
         <CopyableCommand text={digCommand(a, queriedType)} />

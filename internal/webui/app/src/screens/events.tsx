@@ -20,7 +20,7 @@ const columns: Column<TimelineEntry>[] = [
   { title: 'Time', text: e => formatEntryTime(e.time), sortValue: e => -e.time, cell: e => <time dateTime={new Date(e.time).toISOString()} title={new Date(e.time).toISOString()}>{formatEntryTime(e.time)}</time>, width: '9ch', phoneSlot: 2 },
   { title: 'Kind', text: e => e.kind, width: '9ch' },
   { title: 'Object', text: e => e.object, width: 'minmax(12ch, 1fr)', fitContent: true, link: true, phoneSlot: 1 },
-  { title: 'What', text: e => e.text, cell: e => <HealthText health={e.health} text={e.text} />, width: 'minmax(20ch, 3fr)', phoneSlot: 3 },
+  { title: 'Message', text: e => e.text, cell: e => <HealthText health={e.health} text={e.text} />, width: 'minmax(20ch, 3fr)', phoneSlot: 3 },
 ];
 
 function eventOperations(rows: TimelineEntry[]): Operation[] {
@@ -61,7 +61,7 @@ export default function Events() {
       <Table label="events" source={shown} columns={columns} sort="Time" isProblem={e => e.health === 'critical' || e.health === 'warning'} operations={eventOperations}
         href={e => (e.to ? screenURL(...e.to) : '')} emptyText={`No changes in the last ${historyPeriod.replace('h', ' hours')}.`}
         toolbar={<>
-          <label>Log <select value={level} onChange={e => setQueryParams({ log: e.currentTarget.value })}>{logLevels.map(l => <option key={l} value={l}>{l || 'off'}</option>)}</select></label>
+          <label>Log level <select value={level} onChange={e => setQueryParams({ log: e.currentTarget.value })}>{logLevels.map(l => <option key={l} value={l}>{l || 'off'}</option>)}</select></label>
           <button type="button" aria-pressed={!!frozen.value} onClick={togglePause}>{frozen.value ? 'Resume' : 'Pause'}{shortcutFor('pause') && <kbd>{shortcutFor('pause')}</kbd>}</button>
         </>} />
     </>

@@ -18,7 +18,7 @@ export const screens: Screen[] = [
   { path: 'services/:name/instances/:node/:id', title: 'Services', load: () => import('./instance.tsx') },
   { path: 'nodes', title: 'Nodes', key: '4', load: () => import('./nodes.tsx') },
   { path: 'nodes/:name', title: 'Nodes', load: () => import('./node.tsx') },
-  { path: 'kv/*', title: 'Keys', key: '5', keepMounted: true, load: () => import('./kv.tsx') },
+  { path: 'kv/*', title: 'Key/Value', key: '5', keepMounted: true, load: () => import('./kv.tsx') },
   { path: 'events', title: 'Events', key: '6', load: () => import('./events.tsx') },
   { path: 'raft', title: 'Raft', key: '7', load: () => import('./raft.tsx') },
   { path: 'dns', title: 'DNS', key: '8', load: () => import('./dns.tsx') },
@@ -26,9 +26,9 @@ export const screens: Screen[] = [
   { path: 'settings', title: 'Settings', key: '9', hasHeading: true, load: () => import('./settings.tsx') },
   { path: 'intentions', title: 'Intentions', key: 'g i', load: () => import('./mesh/intentions.tsx') },
   { path: 'intentions/:id', title: 'Intentions', load: () => import('./mesh/redirects.tsx') },
-  { path: 'config', title: 'Configuration', key: 'g c', load: () => import('./mesh/config.tsx') },
-  { path: 'config/:kind/:name', title: 'Configuration', load: () => import('./mesh/entry.tsx') },
-  { path: 'acls/tokens', title: 'Access control', key: 'g a', load: () => loadACLScreen('Tokens') },
+  { path: 'config', title: 'Config entries', key: 'g c', load: () => import('./mesh/config.tsx') },
+  { path: 'config/:kind/:name', title: 'Config entries', load: () => import('./mesh/entry.tsx') },
+  { path: 'acls/tokens', title: 'ACLs', key: 'g a', load: () => loadACLScreen('Tokens') },
   { path: 'acls/tokens/:id', title: 'Token', load: () => loadACLScreen('TokenScreen') },
   { path: 'acls/policies', title: 'Policies', load: () => loadACLScreen('Policies') },
   { path: 'acls/policies/:id', title: 'Policy', load: () => loadACLScreen('PolicyScreen') },
@@ -36,7 +36,7 @@ export const screens: Screen[] = [
   { path: 'acls/roles/:id', title: 'Role', load: () => loadACLScreen('RoleScreen') },
   { path: 'acls/auth-methods', title: 'Auth methods', load: () => loadACLScreen('AuthMethods') },
   { path: 'acls/auth-methods/:name', title: 'Auth method', load: () => loadACLScreen('AuthMethodScreen') },
-  { path: 'acls/check', title: 'May this token do that?', hasHeading: true, load: () => loadACLScreen('CheckScreen') },
+  { path: 'acls/check', title: 'Check permissions', hasHeading: true, load: () => loadACLScreen('CheckScreen') },
 ];
 
 /** Orders screens by shortcut, with the settings last. */

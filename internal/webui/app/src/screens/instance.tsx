@@ -30,7 +30,7 @@ export default function Instance({ args: [name = '', node = '', id = ''] }: { ar
         <OperationButtons operations={operations} />
       </header>
       <LoadNotice source={instances} />
-      {!i && instances.state.value.kind === 'live' && <p class="notice">There is no instance {escapeInvisible(id)} on {escapeInvisible(node)}, or no longer.</p>}
+      {!i && instances.state.value.kind === 'live' && <p class="notice">Instance {escapeInvisible(id)} not found on {escapeInvisible(node)}. It may have been deregistered.</p>}
       {i && <>
         <PropertyList items={[
           ['Service', <a href={screenURL('services', name)}>{escapeInvisible(name)}</a>], ['Node', <a href={screenURL('nodes', node)}>{escapeInvisible(node)}</a>],
@@ -38,8 +38,8 @@ export default function Instance({ args: [name = '', node = '', id = ''] }: { ar
           ['Tags', !!i.Service.Tags?.length && <Tags tags={i.Service.Tags} />], ['Meta', escapeInvisible(formatMetadata(i.Service.Meta))],
           ['Weights', i.Service.Weights && i.Service.Weights.Passing + i.Service.Weights.Warning !== 2 && `${i.Service.Weights.Passing} passing, ${i.Service.Weights.Warning} warning`],
         ]} />
-        <h2>Checks</h2>
-        <CheckList checks={checks} pageService={name} emptyText="The instance has no checks, so it counts as passing." />
+        <h2>Health checks</h2>
+        <CheckList checks={checks} pageService={name} emptyText="This instance has no health checks, so it is considered passing." />
       </>}
     </>
   );

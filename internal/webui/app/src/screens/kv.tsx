@@ -37,8 +37,8 @@ function parseKVPath(rest: string): { at: string; key?: string } {
 function PrefixNotices({ name }: { name: string }) {
   return (
     <>
-      <LoadNotice source={useTopic(`level:${name}`)} emptyText={`There are no keys below ${escapeInvisible(name)}`} />
-      {useTopic(`key:${name}`).rows.value.size > 0 && <p class="notice">{escapeInvisible(name)} is also a key with a value. <a href={prefixValueURL(name)}>Show it</a></p>}
+      <LoadNotice source={useTopic(`level:${name}`)} emptyText={`No keys under ${escapeInvisible(name)}`} />
+      {useTopic(`key:${name}`).rows.value.size > 0 && <p class="notice">{escapeInvisible(name)} is also a key with a value. <a href={prefixValueURL(name)}>Show value</a></p>}
     </>
   );
 }
@@ -122,15 +122,15 @@ export default function Keys({ args }: { args: string[] }) {
     <div ref={panes} class={key === undefined ? 'kv' : 'kv split'}>
       <div class="tree" onFocusCapture={() => setInTree(true)} onBlurCapture={() => setInTree(false)}>
         <nav class="crumbs" aria-label="Prefix">
-          <a href={keyURL('')}>Keys</a>
+          <a href={keyURL('')}>Key/Value</a>
           {(at.endsWith('/') ? [...ancestorPrefixes(at), at] : ancestorPrefixes(at)).map(p => <a key={p} href={keyURL(p)}>{escapeInvisible(baseName(p).slice(0, -1))}</a>)}
           <button type="button" title="Restore deleted keys" onClick={() => void runOperation({ action: 'new', label: 'Deleted keys', run: () => showDeletedKeys(key === undefined ? at : parentPrefix(key)) })}>Deleted keys…</button>
         </nav>
-        {unsaved.length > 0 && <p class="notice">Unsaved: {unsaved.map(k => <a key={k} href={keyURL(k)}>{escapeInvisible(k)}</a>)}</p>}
-        <Table label="keys" source={found ?? tree} columns={columns} reorderImmediately href={href} operations={operations} emptyText="There are no keys."
+        {unsaved.length > 0 && <p class="notice">Unsaved drafts: {unsaved.map(k => <a key={k} href={keyURL(k)}>{escapeInvisible(k)}</a>)}</p>}
+        <Table label="keys" source={found ?? tree} columns={columns} reorderImmediately href={href} operations={operations} emptyText="No keys yet."
           nextSelection={selectionAfterRemoval} initialSelection={at} showCount={!!found}
           toolbar={<>
-            <button type="button" aria-pressed={values} title="Search the values, too" onClick={() => setQueryParams({ values: values ? '' : '1' })}>Values</button>
+            <button type="button" aria-pressed={values} title="Include values in the search" onClick={() => setQueryParams({ values: values ? '' : '1' })}>Values</button>
             <OperationButtons operations={createOperations} />
           </>} />
         {key === undefined && at !== '' && !searching && <PrefixNotices key={at} name={at} />}

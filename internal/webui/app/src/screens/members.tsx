@@ -36,20 +36,20 @@ const columns: Column<PoolMember>[] = [
 async function forceLeave(m: PoolMember): Promise<void> {
   const prune = m.state === 'left';
   const ok = await confirmDialog({
-    title: prune ? `Remove ${m.Name} from the list?` : `Force ${m.Name} to leave?`,
-    text: prune ? 'It has left. Its name disappears from the members.'
-      : 'It is no longer expected to return. Its services and checks are deregistered.' + (m.role === 'client' ? '' : ' It is a server: it leaves Raft, too.'),
+    title: prune ? `Remove ${m.Name} from the member list?` : `Force ${m.Name} to leave?`,
+    text: prune ? 'This member has already left the cluster and will no longer be listed.'
+      : 'The cluster will no longer expect this member to rejoin, and its services and checks will be deregistered.' + (m.role === 'client' ? '' : ' Because it is a server, it will also be removed from the Raft peer set.'),
     command: `ctl force-leave ${prune ? '-prune ' : ''}${formatPositionalArgs(m.Name)}`, confirmLabel: prune ? 'Remove' : 'Force leave',
   });
   if (!ok) return;
   await put(encodePath`agent/force-leave/${m.Name}`, undefined, { query: { prune, wan: m.pool === 'WAN' } });
-  showToast(prune ? `${m.Name} is removed` : `${m.Name} is marked as left`);
+  showToast(prune ? `${m.Name} removed` : `${m.Name} marked as left`);
 }
 
 async function joinAgent(): Promise<void> {
   const address = await confirmDialog({
-    title: `Join ${agentName.value} to other agents`, text: 'It becomes a member of their gossip pool, and they of its own.',
-    reasonLabel: 'Address of one of them: host or host:port', command: 'ctl join ADDRESS', confirmLabel: 'Join',
+    title: `Join ${agentName.value} to a cluster`, text: 'The agent will join the cluster’s gossip pool.',
+    reasonLabel: 'Address of any cluster member (host or host:port)', command: 'ctl join ADDRESS', confirmLabel: 'Join',
     run: at => put(encodePath`agent/join/${at.trim()}`),
   });
   if (address !== false) showToast(`Joined ${address.trim()}`);
@@ -62,7 +62,7 @@ function memberOperations([m, ...more]: PoolMember[]): Operation[] {
   if (!m || more.length > 0) return [];
   return [{
     action: 'delete', label: m.state === 'left' ? 'Remove…' : 'Force leave…', permissions: [{ resource: 'operator', access: 'write' }],
-    disabledReason: remoteDCReason(route.value.dc) || (m.state === 'alive' || m.state === 'leaving' ? `${m.Name} is ${m.state} and would only return; run ctl leave on its agent` : ''),
+    disabledReason: remoteDCReason(route.value.dc) || (m.state === 'alive' || m.state === 'leaving' ? `${m.Name} is ${m.state} and would rejoin; run ctl leave on that agent` : ''),
     run: () => forceLeave(m),
   }];
 }
@@ -80,6 +80,6 @@ export default function Members() {
   useOperations(tools);
   return (
     <Table label="members" source={rows} columns={columns} sort="State" isProblem={m => m.state !== 'alive'} operations={memberOperations}
-      href={memberNodeURL} emptyText="No members: the agent itself should be one." toolbar={<OperationButtons operations={tools} />} />
+      href={memberNodeURL} emptyText="No members found. At least the local agent should be listed." toolbar={<OperationButtons operations={tools} />} />
   );
 }

@@ -69,18 +69,18 @@ export default function Node({ args: [name = ''] }: { args: string[] }) {
         {failing > 0 && <span class="count">{failing} of {pluralize(services.rows.value.size, 'service')} failing</span>}
         <OperationButtons operations={operations} />
       </header>
-      <LoadNotice source={topic} emptyText={`There is no node ${name} in the catalog.`} />
+      <LoadNotice source={topic} emptyText={`Node ${name} not found in the catalog.`} />
       {info && <>
         <PropertyList items={[
           ['Address', escapeInvisible(info.Address)], ['Gossip', m ? <MemberStatusBadge status={m.state} /> : 'not a member'], ['Version', m?.build], ['Role', m?.role],
-          ['Round trip', formatLatency(rtts.value.get(info.Node))], ['Maintenance', maintenance && escapeInvisible(checkReason(maintenance))],
+          ['Round-trip time', formatLatency(rtts.value.get(info.Node))], ['Maintenance', maintenance && escapeInvisible(checkReason(maintenance))],
           ['ID', info.ID && <code>{info.ID}</code>], ['Meta', escapeInvisible(formatMetadata(info.Meta))],
         ]} />
-        <h2>Checks</h2>
-        <CheckList checks={checks} emptyText="The node has no checks." />
+        <h2>Health checks</h2>
+        <CheckList checks={checks} emptyText="This node has no health checks." />
         <h2>Services</h2>
         <Table id="services" label="services" source={services} columns={columns} sort="Health" href={i => screenURL('services', i.Service, 'instances', info.Node, i.ID)}
-          isProblem={i => worstHealth(i.checks) !== 'passing'} emptyText="The node has no services." />
+          isProblem={i => worstHealth(i.checks) !== 'passing'} emptyText="No services are registered on this node." />
       </>}
     </>
   );

@@ -70,7 +70,7 @@ export default function Nodes() {
   }, [rtts]);
   return (
     <Table label="nodes" source={rows} columns={columns} sort="Health" isProblem={n => !n.Maintenance && n.Warning + n.Critical > 0}
-      href={n => screenURL('nodes', n.Node)} emptyText="No nodes: agents appear when they join."
+      href={n => screenURL('nodes', n.Node)} emptyText="No nodes yet. Nodes appear here when their agents join the cluster."
       operations={([n, ...more]) => (n && more.length === 0 ? nodeOperations(n, members.rows.value.get(n.Node)) : [])} />
   );
 }

@@ -63,10 +63,10 @@ export default function Overview() {
         ['Members', renderCountLink(members, 'member', m => memberStatus(m) === 'failed', 'failed', 'members')],
         ['Services', renderCountLink(services, 'service', s => s.Critical > (s.Maintenance ?? 0), 'critical', 'services')],
       ]} />
-      <Table label="failing checks" source={shown} columns={columns} sort="Health" emptyText={complete ? 'All checks pass.' : verdict.value ? 'No failing check is visible.' : ''} initialLimit={initialProblemLimit}
+      <Table label="failing checks" source={shown} columns={columns} sort="Health" emptyText={complete ? 'All checks are passing.' : verdict.value ? 'No failing checks are visible.' : ''} initialLimit={initialProblemLimit}
         href={({ check: c, name }) => (c.ServiceID ? screenURL('services', c.ServiceName, 'instances', c.Node, c.ServiceID) : c.ServiceName ? screenURL('services', name) : screenURL('nodes', c.Node))} />
       {recent.length > 0 && <>
-        <h2>Recent changes <a href={screenURL('events')}>all events</a></h2>
+        <h2>Recent changes <a href={screenURL('events')}>View all events</a></h2>
         <ul class="changes">
           {recent.map(e => (
             <li key={e.id} class="cut">
@@ -77,7 +77,7 @@ export default function Overview() {
           ))}
         </ul>
       </>}
-      <h2>Diagnosis</h2>
+      <h2>Troubleshooting</h2>
       <CopyableCommand text="ctl doctor" />
     </>
   );

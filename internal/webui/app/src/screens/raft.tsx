@@ -31,8 +31,8 @@ const columns: Column<Row>[] = [
   { title: 'Server', text: s => s.name, width: 'minmax(12ch, 1fr)', fitContent: true },
   { title: 'Role', text: serverRole, sortValue: s => ['leader', 'voter', 'non-voter'].indexOf(serverRole(s)), width: '9ch' },
   { title: 'Health', text: serverHealthLabel, sortValue: s => Number(isServerHealthy(s)), cell: s => <HealthBadge health={isServerHealthy(s) ? 'passing' : 'critical'} label={serverHealthLabel(s)} />, width: '11ch' },
-  { title: 'If it goes', text: s => s.loss.text, cell: s => (s.loss.health ? <HealthBadge health={s.loss.health} label={s.loss.text} /> : s.loss.text), width: '15ch' },
-  { title: 'Behind', text: s => (s.behind === undefined ? '' : String(s.behind)), sortValue: s => -(s.behind ?? 0), width: '7ch', alignRight: true, noHighlight: true },
+  { title: 'On failure', text: s => s.loss.text, cell: s => (s.loss.health ? <HealthBadge health={s.loss.health} label={s.loss.text} /> : s.loss.text), width: '15ch' },
+  { title: 'Lag', text: s => (s.behind === undefined ? '' : String(s.behind)), sortValue: s => -(s.behind ?? 0), width: '7ch', alignRight: true, noHighlight: true },
   { title: 'Contact', text: s => formatLatency(lastContactMs(s)), sortValue: s => -(lastContactMs(s) ?? 0), width: '8ch', alignRight: true, noHighlight: true },
   { title: 'Address', text: s => s.Address, width: 'minmax(15ch, 1fr)', fitContent: true },
   { title: 'Version', text: s => s.judged?.Version ?? '', width: '8ch', wideOnly: true },
@@ -41,21 +41,21 @@ const columns: Column<Row>[] = [
 
 async function transferLeadership(s: Server): Promise<void> {
   if (!await confirmDialog({
-    title: `Transfer leadership to ${s.name}?`, text: 'Writes wait for a moment, until the new leader is in office.',
+    title: `Transfer leadership to ${s.name}?`, text: 'Writes will pause briefly while the new leader takes over.',
     command: `ctl operator raft transfer-leader -id=${shellQuote(s.ID)}`, confirmLabel: 'Transfer', undoable: true,
   })) return;
   await post('operator/raft/transfer-leader', undefined, { query: { id: s.ID } });
-  showToast(`${s.name} leads`);
+  showToast(`Leadership transferred to ${s.name}`);
 }
 
 async function removePeer(s: Row): Promise<void> {
-  const alive = s.gossip === 'alive' ? ' Its agent is alive; have it leave instead: run ctl leave there.' : '';
+  const alive = s.gossip === 'alive' ? ' Its agent is still alive, so run ctl leave on that server instead.' : '';
   if (!await confirmDialog({
-    title: `Remove ${s.name} from Raft?`, text: `${s.loss.health === 'critical' ? 'Without it there is no quorum: nothing can be written.' : s.loss.text === 'unknown' ? 'Whether the other servers keep the quorum is unknown.' : 'The other servers keep the quorum.'} To return, it must start with an empty data directory.${alive}`,
+    title: `Remove ${s.name} from Raft?`, text: `${s.loss.health === 'critical' ? 'Without this server, the cluster will lose quorum and writes will fail.' : s.loss.text === 'unknown' ? 'Cannot determine whether the remaining servers will have quorum.' : 'The remaining servers will still have quorum.'} To rejoin, the server must start with an empty data directory.${alive}`,
     list: [`${s.name} (${s.Address})`], typeToConfirm: s.name, command: `ctl operator raft remove-peer -id=${shellQuote(s.ID)}`, confirmLabel: 'Remove',
   })) return;
   await del('operator/raft/peer', { query: { id: s.ID } });
-  showToast(`${s.name} is removed from Raft`);
+  showToast(`${s.name} removed from Raft`);
 }
 
 function serverOperations([s, ...more]: Row[]): Operation[] {
@@ -64,10 +64,10 @@ function serverOperations([s, ...more]: Row[]): Operation[] {
   return [
     {
       action: 'transfer-leader', label: 'Transfer leadership…', permissions,
-      disabledReason: s.Leader ? `${s.name} leads already; choose the server that should` : s.Voter ? '' : `${s.name} has no vote`,
+      disabledReason: s.Leader ? `${s.name} is already the leader; select another server` : s.Voter ? '' : `${s.name} is not a voter`,
       run: () => transferLeadership(s),
     },
-    { action: 'delete', label: 'Remove…', permissions, disabledReason: healthIsStale.value ? 'removing a peer needs a leader' : '', run: () => removePeer(s) },
+    { action: 'delete', label: 'Remove…', permissions, disabledReason: healthIsStale.value ? 'removing a peer requires a leader' : '', run: () => removePeer(s) },
   ];
 }
 
@@ -86,11 +86,11 @@ export default function Raft() {
       {now && <PropertyList items={[
         ['Leader', leader ? <a href={screenURL('nodes', leader.name)}>{escapeInvisible(leader.name)}</a> : <HealthBadge health="critical" label="none" />],
         ['Servers', <ServersVerdict />],
-        ['Committed', `${now.Commit} in term ${now.Term}, ${now.Applied >= now.Commit ? 'all' : now.Applied} applied`],
-        ['Snapshot', now.Snapshot ? `at ${now.Snapshot}` : 'none yet'],
+        ['Commit index', `${now.Commit} in term ${now.Term}, ${now.Applied >= now.Commit ? 'all' : now.Applied} applied`],
+        ['Last snapshot', now.Snapshot ? `index ${now.Snapshot}` : 'none yet'],
       ]} />}
       <Table label="servers" source={rows} columns={columns} sort="Role" isProblem={s => !isServerHealthy(s)} operations={serverOperations} href={s => screenURL('nodes', s.name)}
-        emptyText="Raft has no servers: the cluster has not been bootstrapped (bootstrap_expect)." />
+        emptyText="No Raft peers. The cluster has not been bootstrapped yet; check the bootstrap_expect setting." />
     </>
   );
 }

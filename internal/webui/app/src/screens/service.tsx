@@ -33,7 +33,7 @@ export default function Service({ args: [name = ''] }: { args: string[] }) {
       <ServiceTabs name={name} />
       <Table label="instances" source={instances} columns={columns} sort="Health" isProblem={i => worstHealth(i.Checks) !== 'passing'}
         href={i => screenURL('services', name, 'instances', i.Node.Node, i.Service.ID)} operations={rows => instanceOperations(rows, all)}
-        emptyText={`There is no service ${escapeInvisible(name)}, or no longer. It appears here as soon as it is registered.`} />
+        emptyText={`Service ${escapeInvisible(name)} not found. Its instances will appear here when they are registered.`} />
     </>
   );
 }

@@ -55,7 +55,7 @@ export default function Services() {
       if (s.Critical + s.Warning === 0) return '';
       const c = worstChecks.value.get(s.Name);
       if (c) return checkHealth(c) === 'maintenance' ? `in maintenance: ${checkReason(c)}` : checkReason(c) || c.Status;
-      return s.FailingNode ? `node ${s.FailingNode} fails` : s.Maintenance ? `${s.Maintenance} in maintenance` : '';
+      return s.FailingNode ? `node ${s.FailingNode} is failing` : s.Maintenance ? `${s.Maintenance} in maintenance` : '';
     };
     const Reason = ({ service }: { service: ServiceRow }) => <span title={failureReason(service)}>{escapeInvisible(failureReason(service))}</span>;
     const all: Column<MeshService>[] = [
@@ -74,6 +74,6 @@ export default function Services() {
   }, [failing]);
   return (
     <Table label="services" source={rows} columns={columns} sort="Health" isProblem={s => isProxyLessHealthy(s) || s.Warning + s.Critical > (s.Maintenance ?? 0)}
-      href={s => screenURL('services', s.Name)} emptyText="No services are registered. Register one: ctl services register -name=web -port=8080" />
+      href={s => screenURL('services', s.Name)} emptyText="No services yet. To register one, run: ctl services register -name=web -port=8080" />
   );
 }

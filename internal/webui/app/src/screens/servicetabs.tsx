@@ -5,5 +5,5 @@ import { escapeInvisible } from '../ui/display.tsx';
 
 /** Renders the tabs for a service. */
 export const ServiceTabs = ({ name }: { name: string }) => (
-  <Tabs label={escapeInvisible(name)} tabs={[['Instances', screenURL('services', name)], ['Calls', screenURL('services', name, 'calls')]]} />
+  <Tabs label={escapeInvisible(name)} tabs={[['Instances', screenURL('services', name)], ['Topology', screenURL('services', name, 'calls')]]} />
 );

@@ -13,14 +13,14 @@ import { escapeInvisible, PropertyList } from '../ui/display.tsx';
 /** Lists everything that this page has stored in the browser: names and sizes, never values. */
 function listStoredItems(): { name: string; size: number; where: string }[] {
   const itemsIn = (s: Storage | undefined, where: string) => Object.keys(s ?? {}).filter(k => k.startsWith('ctl')).map(name => ({ name, size: s!.getItem(name)!.length, where }));
-  return [...itemsIn(getStorage('localStorage'), 'all tabs, until it is deleted'), ...itemsIn(getStorage('sessionStorage'), 'this tab, until it is closed')];
+  return [...itemsIn(getStorage('localStorage'), 'shared by all tabs until cleared'), ...itemsIn(getStorage('sessionStorage'), 'kept until this tab is closed')];
 }
 
 async function clearStoredData(): Promise<void> {
   const all = listStoredItems();
   if (!await confirmDialog({
-    title: 'Forget everything?', text: 'Signs out, returns to the default settings, and deletes unsaved drafts of keys in this tab. The cluster is not changed.',
-    list: all.map(s => s.name), confirmLabel: 'Forget all',
+    title: 'Clear stored data?', text: 'This signs you out, restores the default settings and deletes this tab’s unsaved drafts. Cluster data is not affected.',
+    list: all.map(s => s.name), confirmLabel: 'Clear data',
   })) return;
   signOut();
   for (const s of [getStorage('localStorage'), getStorage('sessionStorage')]) for (const key of Object.keys(s ?? {})) if (key.startsWith('ctl')) s!.removeItem(key);
@@ -41,18 +41,18 @@ export default function Settings() {
         </fieldset>
       ))}
       <fieldset>
-        <legend>Keys</legend>
-        <label><input type="checkbox" checked={singleKeyShortcuts.value} onChange={e => setSingleKeyShortcuts(e.currentTarget.checked)} /> Keys of a single character, such as <kbd>3</kbd> for services. Turn them off if you dictate.</label>
+        <legend>Keyboard shortcuts</legend>
+        <label><input type="checkbox" checked={singleKeyShortcuts.value} onChange={e => setSingleKeyShortcuts(e.currentTarget.checked)} /> Enable single-key shortcuts, such as <kbd>3</kbd> for Services. Turn this off if you use speech input.</label>
       </fieldset>
       <h2>Stored in this browser</h2>
-      {all.length === 0 ? <p class="notice">Nothing.</p> : <>
-        <ul>{all.map(s => <li key={s.where + s.name}><code>{escapeInvisible(s.name)}</code> {s.size} characters; {s.where}</li>)}</ul>
-        <button type="button" onClick={() => void clearStoredData()}>Forget all…</button>
+      {all.length === 0 ? <p class="notice">No stored data.</p> : <>
+        <ul>{all.map(s => <li key={s.where + s.name}><code>{escapeInvisible(s.name)}</code> {s.size} characters, {s.where}</li>)}</ul>
+        <button type="button" onClick={() => void clearStoredData()}>Clear data…</button>
       </>}
       <h2>Agent</h2>
       <PropertyList items={[['Name', escapeInvisible(agentName.value)], ['Datacenter', escapeInvisible(localDC)], ['Version', escapeInvisible(version)]]} />
       {workerErrors.value.length > 0 && <>
-        <h2>Errors of this page</h2>
+        <h2>Web UI errors</h2>
         <pre tabIndex={0}>{workerErrors.value.join('\n')}</pre>
       </>}
     </>

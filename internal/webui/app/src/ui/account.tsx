@@ -36,22 +36,22 @@ function SignInForm({ close }: { close: (done?: boolean) => void }) {
       }
       // Text that was copied from a chat may contain invisible characters, which a request cannot carry.
       const invalidChar = /[^\x21-\x7e]/.exec(next);
-      if (invalidChar) throw new Error(`A secret has only letters, digits and signs, but this one contains ${invalidChar[0] === ' ' ? 'a space' : escapeInvisible(invalidChar[0])}`);
+      if (invalidChar) throw new Error(`The token contains ${invalidChar[0] === ' ' ? 'a space' : escapeInvisible(invalidChar[0])}. Only ASCII letters, digits and punctuation are allowed.`);
       const account = await resolveIdentity(next);
-      if (account.kind === 'invalid') problem.value = 'There is no token with this secret, or it has expired.';
-      else if (account.kind === 'open') problem.value = 'Access control is off: no token is necessary.';
+      if (account.kind === 'invalid') problem.value = 'Invalid or expired token.';
+      else if (account.kind === 'open') problem.value = 'ACLs are disabled, so you do not need a token.';
       else {
         const canWriteACL = account.kind === 'token' && account.canWriteACL;
         signIn(next, persist.value && !canWriteACL);
         showToast(
-          `Signed in as ${account.kind === 'token' ? account.title : 'anonymous'}${persist.value && canWriteACL ? ', until the browser is closed: this token may do everything' : ''}`,
+          `Signed in as ${account.kind === 'token' ? account.title : 'anonymous'}${persist.value && canWriteACL ? '. This token has full access, so you will be signed out when the browser closes' : ''}`,
         );
         close(true);
       }
     } catch (e) {
       problem.value =
         mode.value === 'method' && (e as APIError).status === 403
-          ? `The agent refuses the login: ${(e as Error).message}`
+          ? `Login failed: ${(e as Error).message}`
           : (e as Error).message;
     } finally {
       busy.value = false;
@@ -70,7 +70,7 @@ function SignInForm({ close }: { close: (done?: boolean) => void }) {
       </fieldset>
       {mode.value === 'method' && (
         <label>
-          Name of the auth method
+          Auth method name
           <input
             value={method.value}
             onInput={e => (method.value = e.currentTarget.value)}
@@ -84,7 +84,7 @@ function SignInForm({ close }: { close: (done?: boolean) => void }) {
         <input class="hidden" type="text" autocomplete="username" value={`ctl ${localDC}`} readOnly tabIndex={-1} aria-hidden="true" />
       )}
       <label>
-        {mode.value === 'token' ? 'Secret of the token' : 'Token of the other system (JWT)'}
+        {mode.value === 'token' ? 'Token SecretID' : 'Bearer token (JWT)'}
         <input
           type="password"
           value={secret.value}
@@ -131,21 +131,21 @@ function AccountDetails({ account, close }: { account: Identity & { kind: 'token
       <PropertyList
         items={[
           ['Token', escapeInvisible(account.title)],
-          ['Accessor ID', <code>{t.AccessorID}</code>],
-          ['Rights from', names.length ? escapeInvisible(names.join(', ')) : 'nothing: it has no policies or roles'],
-          ['Logged in with', t.AuthMethod && escapeInvisible(t.AuthMethod)],
+          ['AccessorID', <code>{t.AccessorID}</code>],
+          ['Permissions', names.length ? escapeInvisible(names.join(', ')) : 'none (no policies or roles)'],
+          ['Auth method', t.AuthMethod && escapeInvisible(t.AuthMethod)],
           ['Expires', t.ExpirationTime && new Date(t.ExpirationTime).toLocaleString()],
           ['Created', <TimeAgo at={t.CreateTime} />],
           ['Source', account.implicit && 'a proxy in front of the agent, or the agent’s configuration'],
-          ['Enforced', permissiveMode.value && 'not yet: requests without rights are only recorded'],
+          ['ACL mode', permissiveMode.value && 'permissive (unauthorized requests are recorded but allowed)'],
         ]}
       />
       <footer>
         <a class="button" href={screenURL('acls', 'check')} onClick={close}>
-          What may it do?
+          Check permissions
         </a>
         <button type="button" onClick={() => (close(), void openSignInDialog())}>
-          Use another token
+          Switch token
         </button>
         {!account.implicit && (
           <button type="button" class="main" onClick={() => (close(), void signOutAndLogOut(account))}>
@@ -161,7 +161,7 @@ function AccountDetails({ account, close }: { account: Identity & { kind: 'token
 export function AccountButton() {
   const account = identity.value;
   const off = account.kind === 'open' || account.kind === 'loading';
-  useOperations(off ? [] : [{ action: 'token', label: 'Use another token', run: openSignInDialog }]);
+  useOperations(off ? [] : [{ action: 'token', label: 'Switch token', run: openSignInDialog }]);
   if (off) return null;
   if (account.kind !== 'token' || isTokenExpired())
     return (
@@ -190,7 +190,7 @@ export function ACLNotice() {
   if (isTokenExpired()) {
     return (
       <p class="note warning" role="alert">
-        Your token has expired or was deleted. What is shown may be out of date.{' '}
+        Your token has expired or was deleted. This page may be out of date.{' '}
         <button type="button" onClick={() => void openSignInDialog()}>
           Sign in again
         </button>
@@ -200,8 +200,8 @@ export function ACLNotice() {
   if (identity.value.kind !== 'open' || closed.value || loopbackHost.test(location.hostname)) return null;
   return (
     <p class="note">
-      Access control is off: everybody who reaches this agent may change the cluster. <code>ctl acl init</code> introduces it without
-      interruption.{' '}
+      ACLs are disabled, so anyone who can reach this agent can modify the cluster. Run <code>ctl acl init</code> to enable them without
+      downtime.{' '}
       <button
         type="button"
         onClick={() => {

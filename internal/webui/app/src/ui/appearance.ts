@@ -25,9 +25,9 @@ function definePreference(name: string, title: string, values: [string, string][
 }
 
 export const preferences: Record<string, Preference> = {
-  scheme: definePreference('scheme', 'Colours', [['system', 'as the system'], ['light', 'light'], ['dark', 'dark']]),
-  states: definePreference('states', 'States', [['usual', 'green and red'], ['blind', 'blue and orange, for colour blindness']]),
-  density: definePreference('density', 'Rows', [['usual', 'usual'], ['dense', 'dense'], ['wide', 'wide']]),
+  scheme: definePreference('scheme', 'Theme', [['system', 'System'], ['light', 'Light'], ['dark', 'Dark']]),
+  states: definePreference('states', 'Status colors', [['usual', 'Green and red'], ['blind', 'Blue and orange (colorblind-friendly)']]),
+  density: definePreference('density', 'Row density', [['usual', 'Default'], ['dense', 'Compact'], ['wide', 'Comfortable']]),
 };
 
 /** Sets a preference in all tabs. */

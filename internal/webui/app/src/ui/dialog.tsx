@@ -81,7 +81,7 @@ function ConfirmForm({ options, close }: { options: ConfirmOptions; close: (valu
   return (
     <form onSubmit={e => (e.preventDefault(), void submit())}>
       {options.text && <p>{typeof options.text === 'string' ? escapeInvisible(options.text) : options.text}</p>}
-      {options.list && <ul class="going" tabIndex={0} aria-label="Affected">{options.list.map(line => <li key={line}>{escapeInvisible(line)}</li>)}</ul>}
+      {options.list && <ul class="going" tabIndex={0} aria-label="Affected items">{options.list.map(line => <li key={line}>{escapeInvisible(line)}</li>)}</ul>}
       {options.reasonLabel !== undefined && <label>{options.reasonLabel}<input value={reason} onInput={e => setReason(e.currentTarget.value)} autoFocus /></label>}
       {options.typeToConfirm && <label>Type {escapeInvisible(options.typeToConfirm)} to confirm<input value={typed} onInput={e => setTyped(e.currentTarget.value)} autoFocus autocomplete="off" /></label>}
       {options.command && <CopyableCommand text={options.command} />}

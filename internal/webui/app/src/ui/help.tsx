@@ -11,8 +11,8 @@ export function showShortcutHelp(): void {
     if (b.group === 'Pages' || b.keys.length === 0) continue;
     groups.set(b.group, [...(groups.get(b.group) ?? []), b]);
   }
-  void showDialog('Keys', () => (
-    <div class="keys" tabIndex={0} role="group" aria-label="Keys">
+  void showDialog('Keyboard shortcuts', () => (
+    <div class="keys" tabIndex={0} role="group" aria-label="Keyboard shortcuts">
       <div>
         {[...groups].map(([group, all]) => (
           <section key={group}>

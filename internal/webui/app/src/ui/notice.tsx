@@ -10,9 +10,9 @@ import { copyToClipboard } from './toast.tsx';
 
 /** Describes a lost connection. The agent may be up but have no leader, or be unable to reach another datacenter. */
 function formatConnectionError(text: string): string {
-  if (!text) return 'The agent does not respond';
-  if (/Remote DC|No path to datacenter/.test(text)) return `No server of ${escapeInvisible(route.value.dc)} responds`;
-  return `The agent responds with an error: ${escapeInvisible(text)}`;
+  if (!text) return 'Cannot reach the agent';
+  if (/Remote DC|No path to datacenter/.test(text)) return `Cannot reach any server in ${escapeInvisible(route.value.dc)}`;
+  return `The agent returned an error: ${escapeInvisible(text)}`;
 }
 
 /**
@@ -26,14 +26,15 @@ export function LoadNotice({ source, emptyText }: { source: LiveRows<unknown>; e
       return empty ? <p class="notice slow" role="status">Loading…</p> : null;
     case 'refused':
       // For an expired token, the sign-in banner replaces this notice.
-      return isTokenExpired() ? null : <p class="notice" role="status">{escapeInvisible(state.text) || 'You may not read this.'} <PermissionHint permissions={permissionsInError(state.text) ?? source.permissions} /></p>;
+      return isTokenExpired() ? null : <p class="notice" role="status">{escapeInvisible(state.text) || 'Permission denied.'} <PermissionHint permissions={permissionsInError(state.text) ?? source.permissions} /></p>;
     case 'lost':
-      return <p class="notice lost" role="status">{formatConnectionError(state.text)}{!empty && <>: this is the state of <TimeAgo at={state.since} /></>}. Trying again.</p>;
+      return <p class="notice lost" role="status">{formatConnectionError(state.text)}{!empty && <>. Showing data from <TimeAgo at={state.since} /></>}. Retrying…</p>;
   }
   if (!empty || !emptyText) return null;
   // Until the permissions are known, "there are none" could be wrong.
   const missing = deniedPermissions(source.permissions ?? []);
-  return missing ? <p class="notice">{missing.length > 0 ? <>Nothing that you may read. <PermissionHint permissions={missing} /></> : emptyText}</p> : null;
+  const denied = identity.value.kind === 'token' ? 'Your token does not have permission to view this.' : 'Sign in to see this cluster.';
+  return missing ? <p class="notice">{missing.length > 0 ? <>{denied} <PermissionHint permissions={missing} /></> : emptyText}</p> : null;
 }
 
 /** Returns the permission that an ACL error names, as a list. */
@@ -47,9 +48,9 @@ function PermissionHint({ permissions = [] }: { permissions?: readonly Permissio
   const rule = permissions.map(n => policyRuleFor(n)).join(' ');
   return (
     <>
-      {rule && <>{permissions.length > 1 ? 'These rules permit' : 'This rule permits'} it: <code>{escapeInvisible(rule)}</code> <button type="button" onClick={() => void copyToClipboard(rule)}>Copy</button></>}{' '}
+      {rule && <>Required ACL {permissions.length > 1 ? 'rules' : 'rule'}: <code>{escapeInvisible(rule)}</code> <button type="button" onClick={() => void copyToClipboard(rule)}>Copy</button></>}{' '}
       {(identity.value.kind === 'anonymous' || identity.value.kind === 'token') && (
-        <button type="button" onClick={() => void openSignInDialog()}>{identity.value.kind === 'token' ? 'Use another token' : 'Sign in'}</button>
+        <button type="button" onClick={() => void openSignInDialog()}>{identity.value.kind === 'token' ? 'Switch token' : 'Sign in'}</button>
       )}
     </>
   );

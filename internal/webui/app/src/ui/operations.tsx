@@ -51,12 +51,12 @@ export function availableOperations(): Operation[] {
 }
 
 /** Returns why an operation is disabled, or ''. */
-export const disabledReasonFor = (op: Operation): string => op.disabledReason || (op.permissions ? missingRuleSignal(op.permissions).value && `your token lacks ${missingRuleSignal(op.permissions).value}` : '');
+export const disabledReasonFor = (op: Operation): string => op.disabledReason || (op.permissions ? missingRuleSignal(op.permissions).value && `your token is missing the rule ${missingRuleSignal(op.permissions).value}` : '');
 
 /** Runs an operation unless it is disabled, and shows its error. */
 export async function runOperation(op: Operation): Promise<void> {
   const why = disabledReasonFor(op);
-  if (why) return showToast(`${op.label.replace('…', '')} is not possible: ${why}`, { neutral: true, copyText: op.disabledReason || !op.permissions ? undefined : missingRuleSignal(op.permissions).value });
+  if (why) return showToast(`${op.label.replace('…', '')} is unavailable: ${why}`, { neutral: true, copyText: op.disabledReason || !op.permissions ? undefined : missingRuleSignal(op.permissions).value });
   try {
     await op.run();
   } catch (e) {

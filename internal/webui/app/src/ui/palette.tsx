@@ -68,7 +68,7 @@ function Palette({ close, operations }: { close(result?: SearchResult): void; op
     return () => unsubscribes.forEach(unsubscribe => unsubscribe());
   }, []);
   const fixed: SearchResult[] = [
-    ...operations.map(a => ({ kind: 'act', text: a.label, key: shortcutFor(a.action), disabledReason: disabledReasonFor(a), run: () => runOperation(a) })),
+    ...operations.map(a => ({ kind: 'action', text: a.label, key: shortcutFor(a.action), disabledReason: disabledReasonFor(a), run: () => runOperation(a) })),
     ...menu.map(s => ({ kind: 'page', text: s.title, key: s.key, run: () => navigate(screenURL(...s.path.split('/').filter(x => x !== '*'))) })),
   ];
   const keys = useKeyNames(text.trim().length > 1);
@@ -97,7 +97,7 @@ function Palette({ close, operations }: { close(result?: SearchResult): void; op
   return (
     <div class="palette">
       <input role="combobox" aria-expanded="true" aria-controls="hits" aria-activedescendant={activeIndex >= 0 ? `hit-${activeIndex}` : undefined} aria-label="Search"
-        placeholder="Services, nodes, keys, pages, actions" value={text} autoFocus spellcheck={false}
+        placeholder="Search services, nodes, keys, pages and actions" value={text} autoFocus spellcheck={false}
         onInput={e => (setText(e.currentTarget.value), setAt(0))}
         onKeyDown={e => {
           const step = { ArrowDown: 1, ArrowUp: -1 }[e.key];
@@ -112,7 +112,7 @@ function Palette({ close, operations }: { close(result?: SearchResult): void; op
           </li>
         ))}
       </ul>
-      {results.length === 0 && <p class="notice">Nothing found.</p>}
+      {results.length === 0 && <p class="notice">No results.</p>}
     </div>
   );
 }

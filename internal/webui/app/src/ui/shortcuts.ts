@@ -27,8 +27,8 @@ const unsupportedActions = new Set<Action>([
 
 /** Help texts that differ from the dashboard's. */
 const browserHelp: Partial<Record<Action, string>> = {
-  edit: 'edit', save: 'save the list as a file, or the value that you edit', 'screens': 'find a page', command: 'find pages, objects and actions', 'last-view': 'previous page',
-  search: 'find pages, objects and actions', json: 'show as JSON', switch: 'other datacenters', suspend: 'undo the last change', compare: 'compare the values of two keys or prefixes', left: 'close a branch', right: 'open a branch',
+  edit: 'edit', save: 'save your changes, or export the list', 'screens': 'go to a page', command: 'search pages, resources and actions', 'last-view': 'previous page',
+  search: 'search pages, resources and actions', json: 'show as JSON', switch: 'switch datacenter', suspend: 'undo the last change', compare: 'compare the values of two keys or prefixes', left: 'collapse folder', right: 'expand folder',
 };
 
 export interface Binding {

@@ -16,14 +16,14 @@ export function StatusBar() {
   const raft = useTopic('raft'), state = raft.state.value;
   const leaderless = useMemo(() => computed(() => raft.rows.value.get('raft')?.LeaderAddr === ''), [raft]).value;
   const base = commandForPath(path), command = base && dc !== localDC ? `${base} -datacenter=${dc}` : base;
-  useOperations(command ? [{ action: 'copy-command', label: 'Copy the command for this page', run: () => copyToClipboard(command) }] : []);
+  useOperations(command ? [{ action: 'copy-command', label: 'Copy the equivalent ctl command', run: () => copyToClipboard(command) }] : []);
   return (
     <footer class="page">
       {state.kind === 'lost' ? <span class="warning">! no connection{(dc !== localDC || agentName.value) && ` to ${escapeInvisible(dc !== localDC ? dc : agentName.value)}`} for <TimeAgo at={state.since} suffix="" /></span>
         : !agentName.value ? <span>connecting</span>
-        : leaderless ? <span class="critical">✕ no leader{dc !== localDC && ` in ${escapeInvisible(dc)}`}: nothing can be changed</span>
-        : <span>connected to {escapeInvisible(agentName.value)}{proxyBuffers.value && ', changes every 2 s: a proxy holds back the stream'}</span>}
-      {command && <button type="button" title="Copy the command" onClick={() => void copyToClipboard(command)}><code>{escapeInvisible(command)}</code></button>}
+        : leaderless ? <span class="critical">✕ no leader{dc !== localDC && ` in ${escapeInvisible(dc)}`}: writes will fail</span>
+        : <span>connected to {escapeInvisible(agentName.value)}{proxyBuffers.value && ', updating every 2 s because a proxy is buffering the stream'}</span>}
+      {command && <button type="button" title="Copy command" onClick={() => void copyToClipboard(command)}><code>{escapeInvisible(command)}</code></button>}
     </footer>
   );
 }

@@ -232,10 +232,10 @@ export function Table<Row extends object>(p: TableProps<Row>) {
   // Also register them with the palette: they have no buttons, and single-character shortcuts can be disabled.
   useOperations([
     ...operations,
-    ...(columns.length > 1 ? [{ action: 'sort', label: 'Sort by the next column', run: viewCommands.sort }, { action: 'reverse', label: 'Reverse the order', run: viewCommands.reverse }] as Operation[] : []),
+    ...(columns.length > 1 ? [{ action: 'sort', label: 'Sort by the next column', run: viewCommands.sort }, { action: 'reverse', label: 'Reverse sort order', run: viewCommands.reverse }] as Operation[] : []),
     ...(hasWideColumns ? [{ action: 'wide', label: wide ? 'Show fewer columns' : 'Show more columns', run: viewCommands.wide } as Operation] : []),
-    ...(current ? [{ action: 'json', label: 'Show the row as JSON', run: () => showRowJSON(current) } as Operation] : []),
-    { action: 'save', label: 'Export the list…', lowPriority: true, run: () => exportRows(p.label, columns, keys.flatMap(k => rows.get(k) ?? [])) },
+    ...(current ? [{ action: 'json', label: 'Show row as JSON', run: () => showRowJSON(current) } as Operation] : []),
+    { action: 'save', label: 'Export list…', lowPriority: true, run: () => exportRows(p.label, columns, keys.flatMap(k => rows.get(k) ?? [])) },
   ], list);
 
   const search = useRef<HTMLInputElement>(null);
@@ -300,15 +300,15 @@ export function Table<Row extends object>(p: TableProps<Row>) {
   return (
     <section ref={list} class={`list ${p.source.state.value.kind}`}>
       <div class="tools">
-        <input ref={search} type="search" placeholder={`Filter: word !not ${p.columns[0]!.title.toLowerCase()}:word`} aria-label={`Filter ${p.label}`} aria-keyshortcuts="/" value={filter} spellcheck={false}
-          title="word  !not  ~fuzzy  column:word  /pattern/"
+        <input ref={search} type="search" placeholder={`Search ${p.label}`} aria-label={`Search ${p.label}`} aria-keyshortcuts="/" value={filter} spellcheck={false}
+          title="Search syntax: word, !exclude, ~fuzzy, column:word, /regex/"
           onInput={e => setParam('filter', e.currentTarget.value)}
           onKeyDown={e => {
             if (e.key === 'Enter' || e.key === 'ArrowDown') (e.preventDefault(), e.stopPropagation(), moveSelection(0));
             if (e.key === 'Escape') (e.stopPropagation(), filter ? setParam('filter', '') : grid.current!.focus());
           }} />
         {p.isProblem && <button type="button" aria-pressed={problems} onClick={() => setParam('problems', problems ? '' : '1')}>Problems{shortcutFor('problems') && <kbd>!</kbd>}</button>}
-        <span class="count">{known && p.showCount !== false && (sortedKeys.length === rows.size ? formatCount(rows.size, p.label) : `${sortedKeys.length} of ${formatCount(rows.size, p.label)}`)}{marked.size > 0 && `, ${marked.size} marked`}</span>
+        <span class="count">{known && p.showCount !== false && (sortedKeys.length === rows.size ? formatCount(rows.size, p.label) : `${sortedKeys.length} of ${formatCount(rows.size, p.label)}`)}{marked.size > 0 && `, ${marked.size} selected`}</span>
         {isStale && <LoadNotice source={p.source} />}
         {operations.length + disabledOperations.length > 0 && <span class="acts"><OperationButtons operations={operations.length > 0 ? operations : disabledOperations} /></span>}
         {p.toolbar && <span class="end">{p.toolbar}</span>}
@@ -316,7 +316,7 @@ export function Table<Row extends object>(p: TableProps<Row>) {
       <span class="hidden" role="status">{announcement}</span>
       {!isStale && <LoadNotice source={p.source} emptyText={p.emptyText} />}
       {rows.size > 0 && sortedKeys.length === 0 && keys.length === 0 && (
-        <p class="notice">No {p.label} match{problems ? ': no problems' : ''}. <button type="button" onClick={() => setQueryParams({ [paramName('filter')]: '', [paramName('problems')]: '' })}>Show all {rows.size}</button></p>
+        <p class="notice">No {filter && 'matching '}{p.label}{problems && ' with problems'}. <button type="button" onClick={() => setQueryParams({ [paramName('filter')]: '', [paramName('problems')]: '' })}>Show all {rows.size}</button></p>
       )}
       <div ref={grid} role="grid" aria-label={p.label} aria-rowcount={keys.length + 1} aria-multiselectable={!!p.operations} tabIndex={0} class={columns.length > 2 ? 'table' : 'table short'}
         aria-activedescendant={at >= viewport.from && at < viewport.to ? id + at : undefined} hidden={keys.length === 0}
@@ -357,7 +357,7 @@ function showRowJSON(row: object): void {
 
 /** Downloads the rows as a CSV or JSON file. */
 async function exportRows<Row>(label: string, columns: Column<Row>[], rows: Row[]): Promise<void> {
-  const format = await showDialog<'csv' | 'json'>(`Export the list of ${label}`, close => (
+  const format = await showDialog<'csv' | 'json'>(`Export ${label}`, close => (
     <footer>
       <button type="button" onClick={() => close()}>Cancel</button>
       <button type="button" onClick={() => close('json')}>JSON</button>

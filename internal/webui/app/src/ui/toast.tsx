@@ -80,7 +80,7 @@ export function Toasts() {
       {toasts.value.map(t => (
         <div class={t.failed ? 'toast failed' : 'toast'} key={t.id} id={`toast-${t.id}`}>
           <span>{escapeInvisible(t.text)}</span>
-          {t.copyText && <button type="button" onClick={() => void copyToClipboard(t.copyText!)}>Copy the rule</button>}
+          {t.copyText && <button type="button" onClick={() => void copyToClipboard(t.copyText!)}>Copy rule</button>}
           {t.undo && <button type="button" onClick={() => void runUndo(t)}>Undo{t === latestUndoable && <kbd>ctrl+z</kbd>}</button>}
           <button type="button" aria-label="Close" onClick={() => closeToast(t.id)}>×</button>
         </div>

@@ -59,12 +59,12 @@ export default function CheckScreen() {
   const v = decision.value;
   return (
     <>
-      <h1>May this token do that?</h1>
+      <h1>Check permissions</h1>
       <div class="row">
         <label>
           Token
           <select value={accessor} onChange={e => setQueryParams({ accessor: e.currentTarget.value })}>
-            <option value="">{account.kind === 'token' ? `yours: ${escapeInvisible(account.title)}` : 'requests without a token'}</option>
+            <option value="">{account.kind === 'token' ? `${escapeInvisible(account.title)} (your token)` : 'anonymous (no token)'}</option>
             {others.map(t => (
               <option key={t.AccessorID} value={t.AccessorID}>
                 {escapeInvisible(tokenTitle(t))}
@@ -73,7 +73,7 @@ export default function CheckScreen() {
           </select>
         </label>
         <SelectField label="Access" model={access} options={permission.resource === 'key' ? ['read', 'list', 'write'] : ['read', 'write']} />
-        <SelectField label="To" model={resource} options={resources} />
+        <SelectField label="Resource" model={resource} options={resources} />
         {named && <TextField label="Name" model={name} />}
       </div>
       <div role="status" class="answer">
@@ -84,20 +84,20 @@ export default function CheckScreen() {
             <p>
               <strong class={v.allow ? 'passing' : 'critical'}>
                 <span aria-hidden="true">{v.allow ? '✓ ' : '✕ '}</span>
-                {v.allow ? 'Yes' : 'No'}
+                {v.allow ? 'Allowed' : 'Denied'}
               </strong>
             </p>
             {v.rule ? (
               <p>
-                This rule in {v.policy.startsWith('synthetic-policy-') ? 'an identity of the token' : <>the policy {escapeInvisible(v.policy)}</>}{' '}
-                decides: <code>{escapeInvisible(v.rule)}</code>
+                Matching rule from {v.policy.startsWith('synthetic-policy-') ? 'one of the token’s identities' : <>policy {escapeInvisible(v.policy)}</>}:{' '}
+                <code>{escapeInvisible(v.rule)}</code>
               </p>
             ) : (
-              <p>No rule is about it, so the default of the cluster decides: {v.allow ? 'allow' : 'deny'}.</p>
+              <p>No rule matches, so the default policy ({v.allow ? 'allow' : 'deny'}) applies.</p>
             )}
             {!v.allow && (
               <p>
-                This rule would permit it: <code>{escapeInvisible(policyRuleFor(v))}</code>{' '}
+                To allow it, add this rule: <code>{escapeInvisible(policyRuleFor(v))}</code>{' '}
                 <button type="button" onClick={() => void copyToClipboard(policyRuleFor(v))}>
                   Copy
                 </button>

@@ -25,18 +25,18 @@ export function GrantsField({ model, roles }: { model: Signal<string>; roles?: b
   return (
     <>
       <TextArea
-        label="Rights from"
+        label="Permissions"
         model={model}
         rows={5}
         hint={
           <>
-            One a line: <code>policy NAME</code>,{' '}
+            One per line: <code>policy NAME</code>,{' '}
             {roles && (
               <>
                 <code>role NAME</code>,{' '}
               </>
             )}
-            <code>service NAME</code> and <code>node NAME</code> for their own registration, <code>template NAME VALUE</code>
+            <code>service NAME</code> (service identity), <code>node NAME</code> (node identity) or <code>template NAME VALUE</code>
           </>
         }
       />
@@ -66,6 +66,6 @@ export function GrantsField({ model, roles }: { model: Signal<string>; roles?: b
 /** Parses a form's grants, and throws for an invalid line. */
 export function parseGrantsOrThrow(text: string, old?: Grants): Grants {
   const { grants, invalidLine } = parseGrants(text, route.value.dc, old);
-  if (invalidLine !== undefined) throw new Error(`"${invalidLine}" is no right. Write a line like "policy NAME" or "service NAME".`);
+  if (invalidLine !== undefined) throw new Error(`Invalid line "${invalidLine}". Use a format such as "policy NAME" or "service NAME".`);
   return grants;
 }

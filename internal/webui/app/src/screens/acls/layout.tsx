@@ -29,17 +29,17 @@ function ACLLayout({ children }: { children: ComponentChildren }) {
   if (identity.value.kind === 'open') {
     return (
       <>
-        <h2>Access control</h2>
-        <p>Access control is off: every request is allowed. This command introduces it in the running cluster, and refuses nothing yet:</p>
+        <h2>ACLs</h2>
+        <p>ACLs are disabled, so all requests are allowed. Run this command to enable them on the running cluster. No requests are denied until you enforce ACLs.</p>
         <CopyableCommand text="ctl acl init" />
       </>
     );
   }
-  const tabs = [['Tokens', 'tokens'], ['Policies', 'policies'], ['Roles', 'roles'], ['Auth methods', 'auth-methods'], ['May it do that?', 'check']] as const;
+  const tabs = [['Tokens', 'tokens'], ['Policies', 'policies'], ['Roles', 'roles'], ['Auth methods', 'auth-methods'], ['Check permissions', 'check']] as const;
   return (
     <>
-      <Tabs label="Access control" tabs={tabs.map(([title, path]) => [title, screenURL('acls', path)])} />
-      {permissiveMode.value && <p class="note">Requests without rights are recorded, not refused, until you run <code>ctl acl enforce</code>. <code>ctl acl refused</code> lists them.</p>}
+      <Tabs label="ACLs" tabs={tabs.map(([title, path]) => [title, screenURL('acls', path)])} />
+      {permissiveMode.value && <p class="note">ACLs are in permissive mode: unauthorized requests are recorded but still allowed. Run <code>ctl acl refused</code> to list them and <code>ctl acl enforce</code> to start denying them.</p>}
       {children}
     </>
   );
@@ -51,5 +51,5 @@ function ACLLayout({ children }: { children: ComponentChildren }) {
  */
 export async function assertUnmodified(path: string, original: { ModifyIndex: Uint }): Promise<void> {
   const now = await get<{ ModifyIndex: Uint }>(path);
-  if (now.ModifyIndex !== original.ModifyIndex) throw new Error('Somebody else has changed this since you opened it. Copy your text, close this, and change it again.');
+  if (now.ModifyIndex !== original.ModifyIndex) throw new Error('Someone else saved changes while you were editing. Copy your changes, then reopen this dialog and apply them again.');
 }

@@ -17,7 +17,7 @@ const columns: Column<AuthMethod>[] = [
   { title: 'Auth method', text: m => m.Name, width: 'minmax(16ch, 1fr)' },
   { title: 'Type', text: m => m.Type, width: '12ch' },
   { title: 'Description', text: m => m.Description ?? '', width: 'minmax(16ch, 3fr)' },
-  { title: 'Longest login', text: m => m.MaxTokenTTL ?? '', width: '14ch' },
+  { title: 'Max token TTL', text: m => m.MaxTokenTTL ?? '', width: '14ch' },
 ];
 
 /** The initial configuration of a new auth method, by type. */
@@ -35,7 +35,7 @@ const formatJSON = (v: unknown) => JSON.stringify(v, null, 2);
 
 const editAuthMethod = async (old?: AuthMethod) => {
   const full = old && (await get<AuthMethod>(encodePath`acl/auth-method/${old.Name}`));
-  await showDialog(old ? `Change the auth method ${escapeInvisible(old.Name)}` : 'New auth method', close => (
+  await showDialog(old ? `Edit auth method ${escapeInvisible(old.Name)}` : 'New auth method', close => (
     <AuthMethodForm old={full} close={() => close()} />
   ));
 };
@@ -51,7 +51,7 @@ function AuthMethodForm({ old, close }: { old?: AuthMethod; close: () => void })
     try {
       settings = JSON.parse(config.value);
     } catch (e) {
-      throw new Error(`The settings are no JSON: ${(e as Error).message}`);
+      throw new Error(`The configuration is not valid JSON: ${(e as Error).message}`);
     }
     const body = {
       Name: name.value.trim(),
@@ -69,10 +69,10 @@ function AuthMethodForm({ old, close }: { old?: AuthMethod; close: () => void })
         () => false,
       )
     )
-      throw new Error('There is an auth method with this name.');
+      throw new Error('An auth method with this name already exists.');
     await put(old ? encodePath`acl/auth-method/${old.Name}` : 'acl/auth-method', body);
     close();
-    showToast(old ? 'Auth method changed' : 'Auth method created. It gives no rights before it has a binding rule');
+    showToast(old ? 'Auth method updated' : 'Auth method created. Add a binding rule to grant permissions');
     if (!old) void navigate(screenURL('acls', 'auth-methods', body.Name));
   };
   return (
@@ -94,8 +94,8 @@ function AuthMethodForm({ old, close }: { old?: AuthMethod; close: () => void })
         </label>
       )}
       <TextField label="Description" model={description} />
-      <TextField label="Longest time of a login" model={ttl} placeholder="no end" hint="A time such as 1h" />
-      <TextArea label="Settings" model={config} rows={12} hint="JSON, with the names of Consul’s documentation" />
+      <TextField label="Max token TTL" model={ttl} placeholder="unlimited" hint="A duration, such as 1h" />
+      <TextArea label="Configuration" model={config} rows={12} hint="JSON with Consul-compatible field names" />
     </Form>
   );
 }
@@ -103,15 +103,15 @@ function AuthMethodForm({ old, close }: { old?: AuthMethod; close: () => void })
 function authMethodOperations([one, ...others]: AuthMethod[], onDeleted?: () => void): Operation[] {
   if (!one || others.length > 0) return [];
   return [
-    { action: 'edit', label: 'Change', permissions: aclWritePermissions, run: () => editAuthMethod(one) },
+    { action: 'edit', label: 'Edit', permissions: aclWritePermissions, run: () => editAuthMethod(one) },
     {
       action: 'delete',
       label: 'Delete…',
       permissions: aclWritePermissions,
       async run() {
         const confirmed = await confirmDialog({
-          title: `Delete the auth method ${escapeInvisible(one.Name)}?`,
-          text: 'Its binding rules and all tokens that logins with it created are deleted, too.',
+          title: `Delete auth method ${escapeInvisible(one.Name)}?`,
+          text: 'This also deletes its binding rules and all tokens it has issued.',
           command: `ctl acl auth-method delete -name ${shellQuote(one.Name)}`,
           confirmLabel: 'Delete',
         });
@@ -135,7 +135,7 @@ export default function AuthMethods() {
       href={m => screenURL('acls', 'auth-methods', m.Name)}
       operations={authMethodOperations}
       toolbar={<OperationButtons operations={add} />}
-      emptyText="There are no auth methods. With one, people and programs log in with a token of another system."
+      emptyText="No auth methods yet. An auth method lets users and applications log in with credentials from another system."
     />
   );
 }
@@ -150,15 +150,15 @@ export function AuthMethodScreen({ args: [name = ''] }: { args: string[] }) {
   const m = [...query.rows.value.values()][0];
   return (
     <>
-      <LoadNotice source={query} emptyText="This auth method does not exist, or no longer." />
+      <LoadNotice source={query} emptyText="Auth method not found. It may have been deleted." />
       {m && <AuthMethodDetails m={m} />}
     </>
   );
 }
 
 const ruleColumns: Column<BindingRule>[] = [
-  { title: 'For', text: r => r.Selector || 'everybody', width: 'minmax(20ch, 2fr)' },
-  { title: 'Gives', text: r => `${r.BindType} ${r.BindName}`, width: 'minmax(16ch, 1fr)' },
+  { title: 'Selector', text: r => r.Selector || 'all logins', width: 'minmax(20ch, 2fr)' },
+  { title: 'Binds to', text: r => `${r.BindType} ${r.BindName}`, width: 'minmax(16ch, 1fr)' },
   { title: 'Description', text: r => r.Description, width: 'minmax(12ch, 1fr)' },
 ];
 
@@ -176,8 +176,8 @@ function AuthMethodDetails({ m }: { m: AuthMethod }) {
         items={[
           ['Type', m.Type],
           ['Description', m.Description && escapeInvisible(m.Description)],
-          ['Longest login', m.MaxTokenTTL ?? 'no end'],
-          ['Tokens are valid in', m.TokenLocality === 'global' ? 'all datacenters' : 'this datacenter'],
+          ['Max token TTL', m.MaxTokenTTL ?? 'unlimited'],
+          ['Token locality', m.TokenLocality === 'global' ? 'global (all datacenters)' : 'local (this datacenter)'],
         ]}
       />
       <h2>Binding rules</h2>
@@ -187,16 +187,16 @@ function AuthMethodDetails({ m }: { m: AuthMethod }) {
         columns={ruleColumns}
         operations={bindingRuleOperations}
         toolbar={<OperationButtons operations={add} />}
-        emptyText="There are none: logins are refused."
+        emptyText="No binding rules yet. All logins are denied until you add one."
       />
-      <h2>Settings</h2>
+      <h2>Configuration</h2>
       <pre class="text">{escapeInvisible(formatJSON(m.Config))}</pre>
     </>
   );
 }
 
 const editBindingRule = (method: string, old?: BindingRule) =>
-  showDialog(old ? 'Change the binding rule' : 'New binding rule', close => <BindingRuleForm method={method} old={old} close={() => close()} />);
+  showDialog(old ? 'Edit binding rule' : 'New binding rule', close => <BindingRuleForm method={method} old={old} close={() => close()} />);
 
 function BindingRuleForm({ method, old, close }: { method: string; old?: BindingRule; close: () => void }) {
   const selector = useSignal(old?.Selector ?? '');
@@ -217,29 +217,29 @@ function BindingRuleForm({ method, old, close }: { method: string; old?: Binding
       await put(at, { ...old, ...body });
     } else await put('acl/binding-rule', body);
     close();
-    showToast(old ? 'Binding rule changed' : 'Binding rule created');
+    showToast(old ? 'Binding rule updated' : 'Binding rule created');
   };
   return (
     <Form submitLabel={old ? 'Save' : 'Create'} onSubmit={submit} onCancel={close}>
       <TextField
-        label="For logins with"
+        label="Selector"
         model={selector}
-        placeholder="all"
+        placeholder="all logins"
         hint={
           <>
-            A condition such as <code>value.project == web</code> or <code>serviceaccount.namespace == prod</code>
+            An expression such as <code>value.project == web</code> or <code>serviceaccount.namespace == prod</code>
           </>
         }
         autoFocus
       />
-      <SelectField label="Gives" model={type} options={['role', 'policy', 'service', 'node', 'templated-policy']} />
+      <SelectField label="Bind type" model={type} options={['role', 'policy', 'service', 'node', 'templated-policy']} />
       <TextField
         label="Name"
         model={name}
         required
         hint={
           <>
-            May contain values of the login: <code>{'web-${value.project}'}</code>
+            Can include values from the login, such as <code>{'web-${value.project}'}</code>
           </>
         }
       />
@@ -251,7 +251,7 @@ function BindingRuleForm({ method, old, close }: { method: string; old?: Binding
 function bindingRuleOperations([one, ...others]: BindingRule[]): Operation[] {
   if (!one || others.length > 0) return [];
   return [
-    { action: 'edit', label: 'Change rule', permissions: aclWritePermissions, run: () => editBindingRule(one.AuthMethod, one) },
+    { action: 'edit', label: 'Edit rule', permissions: aclWritePermissions, run: () => editBindingRule(one.AuthMethod, one) },
     {
       action: 'delete',
       label: 'Delete rule',

@@ -24,7 +24,7 @@ import { aclWritePermissions, assertUnmodified } from './layout.tsx';
 const columns: Column<Policy>[] = [
   { title: 'Policy', text: p => p.Name, width: 'minmax(20ch, 1fr)' },
   { title: 'Description', text: p => p.Description, width: 'minmax(16ch, 3fr)' },
-  { title: 'Valid in', text: p => (p.Datacenters ?? []).join(', ') || 'all datacenters', width: 'minmax(16ch, 1fr)' },
+  { title: 'Datacenters', text: p => (p.Datacenters ?? []).join(', ') || 'all datacenters', width: 'minmax(16ch, 1fr)' },
   { title: 'ID', text: p => p.ID, cell: p => <code>{p.ID}</code>, width: '38ch', wideOnly: true },
 ];
 
@@ -67,9 +67,9 @@ function RuleBuilder({ add, pending }: { add(rule: string): void; pending: Signa
   return (
     <fieldset class="row" onInput={() => (touched.value = true)}>
       <legend>Add a rule</legend>
-      <SelectField label="For" model={resource} options={resources} />
+      <SelectField label="Resource" model={resource} options={resources} />
       {named && <TextField label="Name" model={name} placeholder="all" />}
-      {named && name.value !== '' && (isKeyPrefix ? <span>All keys below it</span> : <Checkbox label="All names that begin so" model={prefix} />)}
+      {named && name.value !== '' && (isKeyPrefix ? <span>All keys under this prefix</span> : <Checkbox label="Match as prefix" model={prefix} />)}
       <SelectField label="Access" model={access} options={['read', 'write', 'deny']} />
       <button type="button" onClick={commitRule}>
         Add
@@ -82,7 +82,7 @@ function RuleBuilder({ add, pending }: { add(rule: string): void; pending: Signa
 /** Creates a policy, or changes one. */
 export async function editPolicy(old?: Policy, clone = false): Promise<void> {
   const full = old && (old.Rules === undefined ? await get<Policy>(encodePath`acl/policy/${old.ID}`) : old);
-  await showDialog(old && !clone ? `Change the policy ${escapeInvisible(old.Name)}` : 'New policy', close => (
+  await showDialog(old && !clone ? `Edit policy ${escapeInvisible(old.Name)}` : 'New policy', close => (
     <PolicyForm old={full} clone={clone} close={() => close()} />
   ));
 }
@@ -92,8 +92,8 @@ async function policyWarnings(p: { Rules: string; Datacenters: string[] }): Prom
   const known = p.Datacenters.length > 0 ? await get<string[]>('catalog/datacenters').catch(() => p.Datacenters) : [];
   const unknown = p.Datacenters.filter(dc => !known.includes(dc));
   return [
-    !p.Rules.trim() && 'This policy has no rules, so it permits nothing.',
-    unknown.length > 0 && `There is no datacenter ${unknown.map(escapeInvisible).join(' or ')}, only ${known.map(escapeInvisible).join(', ')}.`,
+    !p.Rules.trim() && 'This policy has no rules, so it grants no permissions.',
+    unknown.length > 0 && `Unknown datacenter: ${unknown.map(escapeInvisible).join(', ')}. Known datacenters: ${known.map(escapeInvisible).join(', ')}.`,
   ]
     .filter(Boolean)
     .join(' ');
@@ -115,7 +115,7 @@ function PolicyForm({ old, clone, close }: { old?: Policy; clone: boolean; close
       add(rule);
       pending.value = '';
       clear.value++;
-      throw new Error(`The rule ${rule} was not in the list yet. It is now: look at the rules, then press ${submitLabel} again.`);
+      throw new Error(`Added the pending rule ${rule} to the policy. Review the rules, then click ${submitLabel} again.`);
     }
     const body = {
       Name: name.value.trim(),
@@ -126,13 +126,13 @@ function PolicyForm({ old, clone, close }: { old?: Policy; clone: boolean; close
     const warnings = await policyWarnings(body);
     if (warnings && warnings !== shownWarnings.current) {
       shownWarnings.current = warnings;
-      throw new Error(`${warnings} Press ${submitLabel} again if this is intended.`);
+      throw new Error(`${warnings} Click ${submitLabel} again to continue anyway.`);
     }
     if (old && !clone) {
       const at = encodePath`acl/policy/${old.ID}`;
       await assertUnmodified(at, old);
       await put(at, { ID: old.ID, ...body });
-      showToast('Policy changed. Servers apply it at once, client agents within 30 s');
+      showToast('Policy updated. It takes effect immediately on servers and within 30 s on client agents');
     } else {
       const created = await put<Policy>('acl/policy', body);
       void navigate(screenURL('acls', 'policies', created.ID));
@@ -145,7 +145,7 @@ function PolicyForm({ old, clone, close }: { old?: Policy; clone: boolean; close
       <TextField label="Description" model={description} />
       <TextArea label="Rules" model={rules} rows={12} />
       <RuleBuilder key={clear.value} add={add} pending={pending} />
-      <TextField label="Valid in" model={datacenters} placeholder="all datacenters" hint="Names of datacenters" />
+      <TextField label="Datacenters" model={datacenters} placeholder="all datacenters" hint="Datacenters where this policy applies, separated by spaces or commas" />
     </Form>
   );
 }
@@ -156,7 +156,7 @@ export async function fetchReferrers(query: { policy?: string; role?: string }):
   const roles = query.policy ? await get<Role[]>('acl/roles', { query }) : [];
   return [
     ...roles.map(r => `role ${r.Name}`),
-    ...tokens.map(t => (t.AccessorID === anonymousAccessorID ? 'requests without a token' : `token ${tokenTitle(t)}`)),
+    ...tokens.map(t => (t.AccessorID === anonymousAccessorID ? 'anonymous token' : `token ${tokenTitle(t)}`)),
   ];
 }
 
@@ -164,9 +164,9 @@ export async function fetchReferrers(query: { policy?: string; role?: string }):
 export function policyOperations([one, ...others]: Policy[], onDeleted?: () => void): Operation[] {
   if (!one || others.length > 0) return [];
   const builtIn = one.ID === managementPolicyID || one.ID === '00000000-0000-0000-0000-000000000002';
-  const disabledReason = builtIn ? 'this policy is part of ctl' : undefined;
+  const disabledReason = builtIn ? 'built-in policies cannot be modified' : undefined;
   return [
-    { action: 'edit', label: 'Change', permissions: aclWritePermissions, disabledReason, run: () => editPolicy(one) },
+    { action: 'edit', label: 'Edit', permissions: aclWritePermissions, disabledReason, run: () => editPolicy(one) },
     { action: 'copy-to', label: 'Clone', permissions: aclWritePermissions, run: () => editPolicy(one, true) },
     {
       action: 'delete',
@@ -176,10 +176,10 @@ export function policyOperations([one, ...others]: Policy[], onDeleted?: () => v
       async run() {
         const users = await fetchReferrers({ policy: one.ID });
         const confirmed = await confirmDialog({
-          title: `Delete the policy ${escapeInvisible(one.Name)}?`,
+          title: `Delete policy ${escapeInvisible(one.Name)}?`,
           confirmLabel: 'Delete',
           command: `ctl acl policy delete -id ${one.ID}`,
-          text: users.length ? 'These lose its rights at once:' : 'No token or role has it.',
+          text: users.length ? 'These tokens and roles will immediately lose the permissions it grants:' : 'No tokens or roles use this policy.',
           list: users.length ? users.map(escapeInvisible) : undefined,
         });
         if (!confirmed) return;
@@ -202,7 +202,7 @@ export default function Policies() {
       href={p => screenURL('acls', 'policies', p.ID)}
       operations={policyOperations}
       toolbar={<OperationButtons operations={add} />}
-      emptyText="There are no policies."
+      emptyText="No policies yet."
     />
   );
 }

@@ -19,7 +19,7 @@ export default function PolicyScreen({ args: [id = ''] }: { args: string[] }) {
   const p = query.rows.value.get(id);
   return (
     <>
-      <LoadNotice source={query} emptyText="This policy does not exist, or no longer." />
+      <LoadNotice source={query} emptyText="Policy not found. It may have been deleted." />
       {p && <PolicyDetails p={p} />}
     </>
   );
@@ -38,12 +38,12 @@ function PolicyDetails({ p }: { p: Policy }) {
       <PropertyList
         items={[
           ['Description', escapeInvisible(p.Description)],
-          ['Valid in', escapeInvisible((p.Datacenters ?? []).join(', ')) || 'all datacenters'],
+          ['Datacenters', escapeInvisible((p.Datacenters ?? []).join(', ')) || 'all datacenters'],
           ['ID', <code>{p.ID}</code>],
         ]}
       />
       <h2>Rules</h2>
-      <pre class="text">{escapeInvisible((p.Rules ?? '').trim()) || 'no rules'}</pre>
+      <pre class="text">{escapeInvisible((p.Rules ?? '').trim()) || 'No rules'}</pre>
       <UsedBy query={{ policy: p.ID }} />
     </>
   );
@@ -58,7 +58,7 @@ export function UsedBy({ query }: { query: { policy?: string; role?: string } })
       <>
         <h2>Used by</h2>
         {users.length === 0 ? (
-          <p class="quiet">No token or role has it.</p>
+          <p class="quiet">Not used by any token or role.</p>
         ) : (
           <ul class="plain">
             {users.map(u => (

@@ -19,7 +19,7 @@ export default function RoleScreen({ args: [id = ''] }: { args: string[] }) {
   const r = query.rows.value.get(id);
   return (
     <>
-      <LoadNotice source={query} emptyText="This role does not exist, or no longer." />
+      <LoadNotice source={query} emptyText="Role not found. It may have been deleted." />
       {r && <RoleDetails r={r} />}
     </>
   );
@@ -46,8 +46,8 @@ function RoleDetails({ r }: { r: Role }) {
           ['ID', <code>{r.ID}</code>],
         ]}
       />
-      <h2>Rights from</h2>
-      {!r.Policies?.length && identities.length === 0 && <p class="quiet">Nothing.</p>}
+      <h2>Permissions</h2>
+      {!r.Policies?.length && identities.length === 0 && <p class="quiet">No policies or identities.</p>}
       <ul class="plain">
         {(r.Policies ?? []).map(p => (
           <li key={p.ID}>

@@ -17,12 +17,12 @@ import { fetchReferrers } from './policies.tsx';
 const columns: Column<Role>[] = [
   { title: 'Role', text: r => r.Name, width: 'minmax(20ch, 1fr)' },
   { title: 'Description', text: r => r.Description, width: 'minmax(16ch, 2fr)' },
-  { title: 'Rights from', text: r => grantNames(r).join(', '), width: 'minmax(16ch, 3fr)' },
+  { title: 'Permissions', text: r => grantNames(r).join(', '), width: 'minmax(16ch, 3fr)' },
   { title: 'ID', text: r => r.ID, cell: r => <code>{r.ID}</code>, width: '38ch', wideOnly: true },
 ];
 
 const editRole = (old?: Role, clone = false) =>
-  showDialog(old && !clone ? `Change the role ${escapeInvisible(old.Name)}` : 'New role', close => (
+  showDialog(old && !clone ? `Edit role ${escapeInvisible(old.Name)}` : 'New role', close => (
     <RoleForm old={old} clone={clone} close={() => close()} />
   ));
 
@@ -38,7 +38,7 @@ function RoleForm({ old, clone, close }: { old?: Role; clone: boolean; close: ()
       await put(at, { ID: old.ID, ...body });
     } else await put('acl/role', body);
     close();
-    showToast(old && !clone ? 'Role changed' : 'Role created');
+    showToast(old && !clone ? 'Role updated' : 'Role created');
   };
   return (
     <Form submitLabel={old && !clone ? 'Save' : 'Create'} onSubmit={submit} onCancel={close}>
@@ -53,7 +53,7 @@ function RoleForm({ old, clone, close }: { old?: Role; clone: boolean; close: ()
 export function roleOperations([one, ...others]: Role[], onDeleted?: () => void): Operation[] {
   if (!one || others.length > 0) return [];
   return [
-    { action: 'edit', label: 'Change', permissions: aclWritePermissions, run: () => editRole(one) },
+    { action: 'edit', label: 'Edit', permissions: aclWritePermissions, run: () => editRole(one) },
     { action: 'copy-to', label: 'Clone', permissions: aclWritePermissions, run: () => editRole(one, true) },
     {
       action: 'delete',
@@ -62,10 +62,10 @@ export function roleOperations([one, ...others]: Role[], onDeleted?: () => void)
       async run() {
         const users = await fetchReferrers({ role: one.ID });
         const confirmed = await confirmDialog({
-          title: `Delete the role ${escapeInvisible(one.Name)}?`,
+          title: `Delete role ${escapeInvisible(one.Name)}?`,
           confirmLabel: 'Delete',
           command: `ctl acl role delete -id ${one.ID}`,
-          text: users.length ? 'These lose its rights at once:' : 'No token has it.',
+          text: users.length ? 'These tokens will immediately lose the permissions it grants:' : 'No tokens use this role.',
           list: users.length ? users.map(escapeInvisible) : undefined,
         });
         if (!confirmed) return;
@@ -88,7 +88,7 @@ export default function Roles() {
       href={r => screenURL('acls', 'roles', r.ID)}
       operations={roleOperations}
       toolbar={<OperationButtons operations={add} />}
-      emptyText="There are no roles. A role gives the same rights to several tokens."
+      emptyText="No roles yet. Use a role to grant the same permissions to multiple tokens."
     />
   );
 }

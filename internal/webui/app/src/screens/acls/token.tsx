@@ -25,7 +25,7 @@ export default function TokenScreen({ args: [id = ''] }: { args: string[] }) {
   const t = query.rows.value.get(id);
   return (
     <>
-      <LoadNotice source={query} emptyText="This token does not exist, or no longer." />
+      <LoadNotice source={query} emptyText="Token not found. It may have been deleted." />
       {t && <TokenDetails t={t} />}
     </>
   );
@@ -45,11 +45,11 @@ function TokenDetails({ t }: { t: ExpandedToken }) {
       </header>
       <PropertyList
         items={[
-          ['Accessor ID', <code>{t.AccessorID}</code>],
+          ['AccessorID', <code>{t.AccessorID}</code>],
           [
-            'Secret',
+            'SecretID',
             t.SecretID === '<hidden>' ? (
-              'only shown to those who may write tokens'
+              'hidden (requires acl:write)'
             ) : secretVisible.value ? (
               <code>{t.SecretID}</code>
             ) : (
@@ -58,22 +58,22 @@ function TokenDetails({ t }: { t: ExpandedToken }) {
               </button>
             ),
           ],
-          ['Rights from', escapeInvisible(grantNames(t).join(', ')) || 'nothing'],
+          ['Permissions', escapeInvisible(grantNames(t).join(', ')) || 'none'],
           ['Expires', <TokenExpiry token={t} />],
           ['Created', <TimeAgo at={t.CreateTime} />],
-          ['Logged in with', t.AuthMethod && escapeInvisible(t.AuthMethod)],
-          ['Valid in', t.Local ? 'this datacenter' : 'all datacenters'],
+          ['Auth method', t.AuthMethod && escapeInvisible(t.AuthMethod)],
+          ['Scope', t.Local ? 'local (this datacenter)' : 'global (all datacenters)'],
         ]}
       />
       {secretVisible.value && (
         <p>
           <button type="button" onClick={() => void copyToClipboard(t.SecretID!)}>
-            Copy the secret
+            Copy SecretID
           </button>
         </p>
       )}
       <p>
-        <a href={withQuery(screenURL('acls', 'check'), { accessor: t.AccessorID })}>What may it do?</a>
+        <a href={withQuery(screenURL('acls', 'check'), { accessor: t.AccessorID })}>Check this token’s permissions</a>
       </p>
       <h2>Rules</h2>
       {policies.map(p => (
@@ -85,14 +85,14 @@ function TokenDetails({ t }: { t: ExpandedToken }) {
               <a href={screenURL('acls', 'policies', p.ID)}>{escapeInvisible(p.Name)}</a>
             )}
           </h3>
-          <pre class="text">{escapeInvisible((p.Rules ?? '').trim()) || 'no rules'}</pre>
+          <pre class="text">{escapeInvisible((p.Rules ?? '').trim()) || 'No rules'}</pre>
         </section>
       ))}
       <p class="quiet">
         {policies.length === 0
-          ? 'It has no rules. '
-          : 'If several rules match a name, the exact one decides, then the one with the longest prefix. '}
-        Without a matching rule, the answer is {t.AgentACLDefaultPolicy === 'allow' ? 'yes' : 'no'}.
+          ? 'This token has no rules. '
+          : 'If several rules match a name, an exact match takes precedence, followed by the longest prefix. '}
+        Requests that match no rule are {t.AgentACLDefaultPolicy === 'allow' ? 'allowed' : 'denied'}.
       </p>
     </>
   );

@@ -43,10 +43,10 @@ const columns: Column<Token>[] = [
   { title: 'Token', text: tokenTitle, width: 'minmax(20ch, 2fr)' },
   { title: 'Yours', text: t => (isCurrentToken(t) ? 'yours' : ''), width: '6ch' },
   {
-    title: 'Rights from',
+    title: 'Permissions',
     text: t => grantNames(t).join(', '),
     width: 'minmax(16ch, 3fr)',
-    cell: t => escapeInvisible(grantNames(t).join(', ')) || <span class="quiet">nothing</span>,
+    cell: t => escapeInvisible(grantNames(t).join(', ')) || <span class="quiet">none</span>,
   },
   {
     title: 'Expires',
@@ -57,15 +57,15 @@ const columns: Column<Token>[] = [
     alignRight: true,
   },
   { title: 'Created', text: t => t.CreateTime, cell: t => <TimeAgo at={t.CreateTime} />, width: '11ch', alignRight: true },
-  { title: 'Logged in with', text: t => t.AuthMethod ?? '', width: '16ch', wideOnly: true },
-  { title: 'Accessor', text: t => t.AccessorID, cell: t => <code>{t.AccessorID}</code>, width: '38ch', wideOnly: true },
+  { title: 'Auth method', text: t => t.AuthMethod ?? '', width: '16ch', wideOnly: true },
+  { title: 'AccessorID', text: t => t.AccessorID, cell: t => <code>{t.AccessorID}</code>, width: '38ch', wideOnly: true },
 ];
 
 /** Shows a new token's secret, so that it can be handed over. */
 function showCreatedToken(t: Token): void {
   void showDialog('Token created', close => (
     <>
-      <p>Give this secret to the program or person that needs it. Whoever has it has the rights of the token.</p>
+      <p>Copy this SecretID and share it only with the user or application that needs it. Anyone who has it can use the token’s permissions.</p>
       <p class="command">
         <code>{t.SecretID}</code>
         <button type="button" autoFocus onClick={() => void copyToClipboard(t.SecretID!)}>
@@ -74,7 +74,7 @@ function showCreatedToken(t: Token): void {
       </p>
       <footer>
         <a class="button" href={screenURL('acls', 'tokens', t.AccessorID)} onClick={() => close()}>
-          Show the token
+          View token
         </a>
         <button type="button" class="main" onClick={() => close()}>
           Close
@@ -86,7 +86,7 @@ function showCreatedToken(t: Token): void {
 
 /** Creates a token, or changes one. */
 const editToken = (old?: Token) =>
-  showDialog(old ? `Change ${escapeInvisible(tokenTitle(old))}` : 'New token', close => <TokenForm old={old} close={() => close()} />);
+  showDialog(old ? `Edit ${escapeInvisible(tokenTitle(old))}` : 'New token', close => <TokenForm old={old} close={() => close()} />);
 
 function TokenForm({ old, close }: { old?: Token; close: () => void }) {
   const description = useSignal(old?.Description ?? '');
@@ -100,7 +100,7 @@ function TokenForm({ old, close }: { old?: Token; close: () => void }) {
       await assertUnmodified(at, old);
       await put(at, { AccessorID: old.AccessorID, Description: description.value, ...grants, Local: old.Local });
       close();
-      return showToast('Token changed');
+      return showToast('Token updated');
     }
     const t = await put<Token>('acl/token', {
       Description: description.value,
@@ -115,8 +115,8 @@ function TokenForm({ old, close }: { old?: Token; close: () => void }) {
     <Form submitLabel={old ? 'Save' : 'Create'} onSubmit={submit} onCancel={close}>
       <TextField label="Description" model={description} autoFocus placeholder="web servers" />
       <GrantsField model={grantsText} roles />
-      {!old && <TextField label="Expires after" model={ttl} placeholder="never" hint="A time such as 8h or 30m; at least 1m" />}
-      {!old && <Checkbox label="Only valid in this datacenter" model={local} />}
+      {!old && <TextField label="Expires after" model={ttl} placeholder="never" hint="A duration, such as 8h or 30m (minimum 1m)" />}
+      {!old && <Checkbox label="Local token (valid only in this datacenter)" model={local} />}
     </Form>
   );
 }
@@ -129,7 +129,7 @@ export function tokenOperations(tokens: Token[], onDeleted?: () => void): Operat
     const includesCurrent = tokens.some(isCurrentToken);
     const confirmed = await confirmDialog({
       title: several ? `Delete ${tokens.length} tokens?` : `Delete ${escapeInvisible(tokenTitle(one!))}?`,
-      text: `Programs that use ${several ? 'them' : 'it'} are refused at once, and agents cannot register services any more with ${several ? 'them' : 'it'}.${includesCurrent ? ' You use this token yourself: you will be signed out.' : ''}`,
+      text: `Applications that use ${several ? 'these tokens' : 'this token'} will lose access immediately, and agents will no longer be able to register services with ${several ? 'them' : 'it'}.${includesCurrent ? ' You are deleting your own token and will be signed out.' : ''}`,
       list: several ? tokens.map(t => escapeInvisible(tokenTitle(t))) : undefined,
       command: several ? undefined : `ctl acl token delete -accessor-id ${one!.AccessorID}`,
       confirmLabel: 'Delete',
@@ -140,12 +140,12 @@ export function tokenOperations(tokens: Token[], onDeleted?: () => void): Operat
     onDeleted?.();
   };
   const disabledReason = tokens.some(t => t.AccessorID === anonymousAccessorID)
-    ? 'the anonymous token has the rights of requests without a token'
+    ? 'the anonymous token is required for unauthenticated requests'
     : undefined;
   const all: Operation[] = [{ action: 'delete', label: 'Delete…', permissions: aclWritePermissions, disabledReason, run: deleteTokens }];
   if (several || !one) return all;
   return [
-    { action: 'edit', label: 'Change', permissions: aclWritePermissions, run: () => editToken(one) },
+    { action: 'edit', label: 'Edit', permissions: aclWritePermissions, run: () => editToken(one) },
     {
       action: 'copy-to',
       label: 'Clone',
@@ -168,7 +168,7 @@ export default function Tokens() {
       href={t => screenURL('acls', 'tokens', t.AccessorID)}
       operations={tokenOperations}
       toolbar={<OperationButtons operations={add} />}
-      emptyText="There are no tokens."
+      emptyText="No tokens yet."
       isProblem={t => ['soon', 'expired'].includes(expiryState(t.ExpirationTime, agentNow()))}
     />
   );

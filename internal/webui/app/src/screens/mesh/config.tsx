@@ -25,7 +25,7 @@ const columns: Column<ConfigEntry>[] = [
 ];
 
 /** Prompts for a new entry's kind and name, and opens its editor. Nothing is written until it is saved there. */
-const promptForNewEntry = (kind = 'service-defaults') => showDialog('New configuration entry', close => <NewEntryForm kind={kind} close={() => close()} />);
+const promptForNewEntry = (kind = 'service-defaults') => showDialog('New config entry', close => <NewEntryForm kind={kind} close={() => close()} />);
 
 function NewEntryForm({ kind: first, close }: { kind: string; close: () => void }) {
   const kind = useSignal(first);
@@ -43,7 +43,7 @@ function NewEntryForm({ kind: first, close }: { kind: string; close: () => void 
           ))}
         </select>
       </label>
-      {fixed ? <p>There is only one of this kind, named {fixed}.</p> : <TextField label="Name" model={name} required />}
+      {fixed ? <p>Only one entry of this kind can exist, and it is always named {fixed}.</p> : <TextField label="Name" model={name} required />}
     </Form>
   );
 }
@@ -52,14 +52,14 @@ function NewEntryForm({ kind: first, close }: { kind: string; close: () => void 
 export async function deleteEntry(e: ConfigEntry, onDeleted?: () => void): Promise<void> {
   const confirmed = await confirmDialog({
     title: `Delete ${e.Kind} ${escapeInvisible(e.Name)}?`,
-    text: 'The servers refuse it if another entry needs this one. Until you write it again, the defaults have effect.',
+    text: 'Default settings will apply instead. You cannot delete an entry that another entry depends on.',
     command: `ctl config delete -kind ${e.Kind} -name ${shellQuote(e.Name)}`,
     confirmLabel: 'Delete',
   });
   if (!confirmed) return;
   if (!(await del(encodePath`config/${e.Kind}/${e.Name}`, { query: { cas: e.ModifyIndex } })))
-    throw new Error('Somebody else has changed this entry since you opened it. It was not deleted.');
-  showToast('Entry deleted', { undo: () => put('config', formatEntry(e), { query: { cas: '0' } }) });
+    throw new Error('The config entry was not deleted because someone else changed it after you opened it.');
+  showToast('Config entry deleted', { undo: () => put('config', formatEntry(e), { query: { cas: '0' } }) });
   onDeleted?.();
 }
 
@@ -69,17 +69,17 @@ function entryOperations([one, ...others]: ConfigEntry[]): Operation[] {
 }
 
 export default function ConfigEntries() {
-  const add: Operation[] = [{ action: 'new', label: 'New entry', run: () => promptForNewEntry() }];
+  const add: Operation[] = [{ action: 'new', label: 'New config entry', run: () => promptForNewEntry() }];
   useOperations(add);
   return (
     <Table
-      label="configuration entries"
+      label="config entries"
       source={useQuery<ConfigEntry>('config/', e => `${e.Kind}/${e.Name}`)}
       columns={columns}
       href={e => screenURL('config', e.Kind, e.Name)}
       operations={entryOperations}
       toolbar={<OperationButtons operations={add} />}
-      emptyText="There are no configuration entries. They set protocols, routes and limits for the services of the whole cluster."
+      emptyText="No config entries yet. Use config entries to set service protocols, routes and limits cluster-wide."
     />
   );
 }

@@ -98,7 +98,7 @@ export default function ConfigEntryScreen({ args: [kind = '', name = ''] }: { ar
   latest.current = typed;
   useEffect(() => addNavigationGuard({
     hasUnsavedChanges: () => latest.current,
-    confirmLeave: () => confirmDialog({ title: 'Leave this page?', text: `You would lose the changes of ${kind} ${escapeInvisible(name)}.`, confirmLabel: 'Leave' }),
+    confirmLeave: () => confirmDialog({ title: 'Leave this page?', text: `Your unsaved changes to ${kind} ${escapeInvisible(name)} will be lost.`, confirmLabel: 'Leave' }),
   }), [kind, name]);
   const problem = useEntryValidation(unsaved ? draft.text : undefined, kind, name);
   const changed = !!draft && BigInt(draft.index) !== BigInt(entry?.ModifyIndex ?? 0) && draft.base !== current;
@@ -109,7 +109,7 @@ export default function ConfigEntryScreen({ args: [kind = '', name = ''] }: { ar
     if (error) throw new Error(error);
     if (!(await put('config', draft.text, { query: { cas: String(draft.index) } }))) return setMerging(true);
     updateDraft(undefined);
-    showToast('Entry written');
+    showToast('Config entry saved');
   };
   const edit: Operation = {
     action: 'edit',
@@ -125,7 +125,7 @@ export default function ConfigEntryScreen({ args: [kind = '', name = ''] }: { ar
     if (!entry) void navigate(screenURL('config'), { force: true });
   };
   const operations: Operation[] = draft
-    ? [{ action: 'save', label: 'Save', permissions: entryWritePermissions(kind, name), disabledReason: merging ? 'choose a version first' : unsaved ? '' : 'nothing has changed', run: saveEntry }]
+    ? [{ action: 'save', label: 'Save', permissions: entryWritePermissions(kind, name), disabledReason: merging ? 'resolve the conflict first' : unsaved ? '' : 'no changes to save', run: saveEntry }]
     : entry && entryKinds[kind]
       ? [edit, { action: 'delete', label: 'Delete…', permissions: entryWritePermissions(kind, name), run: () => deleteEntry(entry, () => void navigate(screenURL('config'))) }]
       : [];
@@ -148,18 +148,18 @@ export default function ConfigEntryScreen({ args: [kind = '', name = ''] }: { ar
       <LoadNotice source={live} />
       {loaded && !entry && !entryKinds[kind] && (
         <p class="notice">
-          There is no such entry. <a href={screenURL('config')}>All entries</a>
+          Config entry not found. <a href={screenURL('config')}>View all config entries</a>
         </p>
       )}
       {entryKinds[kind] && (
         <p class="quiet">
           {entryKinds[kind].purpose[0]!.toUpperCase() + entryKinds[kind].purpose.slice(1)}
-          {!entry && loaded && '. It does not exist yet'}.
+          {!entry && loaded && '. This entry does not exist yet'}.
         </p>
       )}
       {changed && !merging && (
         <p class="note warning" role="status">
-          Somebody else has changed this entry since you began. Yours is not lost.{' '}
+          Someone else changed this entry while you were editing. Your draft has been kept.{' '}
           <button type="button" onClick={() => setMerging(true)}>
             Compare
           </button>
@@ -186,8 +186,8 @@ export default function ConfigEntryScreen({ args: [kind = '', name = ''] }: { ar
       {entry && (
         <PropertyList
           items={[
-            ['Index', String(entry.ModifyIndex)],
-            ['Created at index', String(entry.CreateIndex)],
+            ['Modify index', String(entry.ModifyIndex)],
+            ['Create index', String(entry.CreateIndex)],
           ]}
         />
       )}

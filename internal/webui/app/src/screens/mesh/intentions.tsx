@@ -29,7 +29,7 @@ const intentionID = (i: Pick<Intention, 'SourceName' | 'SourcePeer' | 'Destinati
 
 /** Returns a service's display name. */
 export const formatServiceName = (name: string, peer?: string): string =>
-  (name === wildcard ? 'all services' : escapeInvisible(name)) + (peer ? ` of ${escapeInvisible(peer)}` : '');
+  (name === wildcard ? 'all services' : escapeInvisible(name)) + (peer ? ` (peer ${escapeInvisible(peer)})` : '');
 
 type Decision = Pick<Intention, 'Action' | 'Permissions'>;
 
@@ -53,18 +53,18 @@ function DecisionBadge({ decision }: { decision: Decision | undefined }) {
 
 const columns: Column<Intention>[] = [
   {
-    title: 'From',
-    text: i => (i.SourceName === wildcard ? 'all services *' : i.SourceName) + (i.SourcePeer ? ` of ${i.SourcePeer}` : ''),
+    title: 'Source',
+    text: i => (i.SourceName === wildcard ? 'all services *' : i.SourceName) + (i.SourcePeer ? ` (peer ${i.SourcePeer})` : ''),
     cell: i => formatServiceName(i.SourceName, i.SourcePeer),
     width: 'minmax(16ch, 1fr)',
   },
   {
-    title: 'To',
+    title: 'Destination',
     text: i => (i.DestinationName === wildcard ? 'all services *' : i.DestinationName),
     cell: i => formatServiceName(i.DestinationName),
     width: 'minmax(16ch, 1fr)',
   },
-  { title: 'Calls', text: formatDecision, cell: i => <DecisionBadge decision={i} />, width: '15ch' },
+  { title: 'Traffic', text: formatDecision, cell: i => <DecisionBadge decision={i} />, width: '15ch' },
   // Highest precedence first; ties keep the agent's order.
   { title: 'Precedence', text: i => String(i.Precedence), sortValue: i => -i.Precedence, width: '11ch', alignRight: true },
   { title: 'Description', text: i => i.Description ?? '', width: 'minmax(12ch, 2fr)' },
@@ -96,8 +96,8 @@ async function writeIntention(
     if (!equalSources(at, before)) {
       throw new Error(
         before
-          ? `Somebody else has ${at ? 'changed' : 'deleted'} this intention. Close this to see it as it is now.`
-          : 'There is an intention from this service to that one.',
+          ? `Someone else ${at ? 'changed' : 'deleted'} this intention. Close this dialog to see the current intentions.`
+          : 'An intention with this source and destination already exists.',
       );
     }
     const entry = withSource(now, source, peer, next);
@@ -109,7 +109,7 @@ async function writeIntention(
 
 const editIntention = (old?: Intention, from = '', to = '') =>
   showDialog(
-    old ? `Calls from ${formatServiceName(old.SourceName, old.SourcePeer)} to ${formatServiceName(old.DestinationName)}` : 'New intention',
+    old ? `Edit intention from ${formatServiceName(old.SourceName, old.SourcePeer)} to ${formatServiceName(old.DestinationName)}` : 'New intention',
     close => <IntentionForm old={old} from={from} to={to} close={() => close()} />,
   );
 
@@ -134,7 +134,7 @@ function IntentionForm({ old, from, to, close }: { old?: Intention; from: string
     const now = old && findSource(await fetchIntentionsEntry(at), name, peer);
     await writeIntention(at, name, peer, before, { ...now, Name: name, ...(permissions ? {} : { Action: action.value }), Description: description.value });
     close();
-    showToast(old ? 'Intention changed' : 'Intention created');
+    showToast(old ? 'Intention updated' : 'Intention created');
   };
   return (
     <Form submitLabel={old ? 'Save' : 'Create'} onSubmit={submit} onCancel={close}>
@@ -146,19 +146,19 @@ function IntentionForm({ old, from, to, close }: { old?: Intention; from: string
               <option key={s.Name} value={s.Name} />
             ))}
           </datalist>
-          <TextField label="From" model={source} required list="intention-services" autoFocus hint="A service, or * for all" />
-          <TextField label="To" model={destination} required list="intention-services" />
+          <TextField label="Source" model={source} required list="intention-services" autoFocus hint="A service name, or * for all services" />
+          <TextField label="Destination" model={destination} required list="intention-services" />
         </>
       )}
       {permissions > 0 ? (
         <p>
-          Its permissions decide about each HTTP request.{' '}
+          This intention uses L7 permissions to allow or deny each HTTP request.{' '}
           <a href={screenURL('config', 'service-intentions', old!.DestinationName)} onClick={close}>
-            Change them
+            Edit permissions
           </a>
         </p>
       ) : (
-        <SelectField label="Calls are" model={action} options={['allow', 'deny']} labels={{ allow: 'allowed', deny: 'denied' }} />
+        <SelectField label="Action" model={action} options={['allow', 'deny']} labels={{ allow: 'Allow', deny: 'Deny' }} />
       )}
       <TextField label="Description" model={description} />
     </Form>
@@ -187,7 +187,7 @@ function intentionOperations(all: Intention[]): Operation[] {
       });
     },
   };
-  return all.length === 1 ? [{ action: 'edit', label: 'Change', permissions, run: () => editIntention(one) }, remove] : [remove];
+  return all.length === 1 ? [{ action: 'edit', label: 'Edit', permissions, run: () => editIntention(one) }, remove] : [remove];
 }
 
 /**
@@ -247,33 +247,33 @@ function IntentionCheck({ intentions }: { intentions: unknown }) {
   const all = services.state.value.kind === 'live' && deniedPermissions([readAllServices])?.length === 0;
   const unregistered = all && r ? [...new Set([a, b])].filter(s => s !== wildcard && !services.rows.value.has(s)) : [];
   return (
-    <section class="question" aria-label="May one service call another?">
+    <section class="question" aria-label="Check intentions">
       <datalist id="all-services">
         {[...services.rows.value.values()].map(s => (
           <option key={s.Name} value={s.Name} />
         ))}
       </datalist>
       <div class="row">
-        <TextField label="May this service" model={from} list="all-services" placeholder="service" />
-        <TextField label="call this one?" model={to} list="all-services" placeholder="service" />
+        <TextField label="Source service" model={from} list="all-services" placeholder="service" />
+        <TextField label="Destination service" model={to} list="all-services" placeholder="service" />
         <div role="status" class="answer">
           {problem.value && <span class="problem">{escapeInvisible(problem.value)}</span>}
           {r && (
             <>
               {i?.Permissions?.length ? (
-                <strong class="warning">! Some requests</strong>
+                <strong class="warning">! Decided per request</strong>
               ) : (
                 <strong class={r.Allowed ? 'passing' : 'critical'}>
                   <span aria-hidden="true">{r.Allowed ? '✓ ' : '✕ '}</span>
-                  {r.Allowed ? 'Yes' : 'No'}
+                  {r.Allowed ? 'Allowed' : 'Denied'}
                 </strong>
               )}{' '}
               {i ? (
                 <>
-                  because of the intention from {formatServiceName(i.SourceName)} to {formatServiceName(i.DestinationName)}
+                  by the intention from {formatServiceName(i.SourceName)} to {formatServiceName(i.DestinationName)}
                 </>
               ) : (
-                `because the default of the cluster ${r.Allowed ? 'allows' : 'denies'} calls: no intention is about this one`
+                'by the default policy (no intention matches)'
               )}
               {!i && (
                 <>
@@ -289,12 +289,12 @@ function IntentionCheck({ intentions }: { intentions: unknown }) {
       </div>
       {unregistered.length > 0 && (
         <p class="warning" role="status">
-          ! {unregistered.map(escapeInvisible).join(' and ')} {unregistered.length > 1 ? 'are' : 'is'} not registered. Is the name right?
+          ! {unregistered.map(escapeInvisible).join(' and ')} {unregistered.length > 1 ? 'are' : 'is'} not registered. Check the spelling.
         </p>
       )}
       {r && a !== wildcard && b !== wildcard && (
         <p>
-          <a href={screenURL('services', a, 'calls', b)}>All conditions for these calls</a>
+          <a href={screenURL('services', a, 'calls', b)}>Troubleshoot this connection</a>
         </p>
       )}
       {r && <CopyableCommand text={`ctl intention check ${formatPositionalArgs(a, b)}`} />}
@@ -317,7 +317,7 @@ export default function Intentions() {
         sort="Precedence"
         operations={intentionOperations}
         toolbar={<OperationButtons operations={add} />}
-        emptyText={`There are no intentions: the default of the cluster ${byDefault === undefined || byDefault === null ? 'decides about' : byDefault ? 'allows' : 'denies'} all calls.`}
+        emptyText={`No intentions yet. The default policy ${byDefault === undefined || byDefault === null ? 'applies to' : byDefault ? 'allows' : 'denies'} all traffic.`}
       />
     </>
   );

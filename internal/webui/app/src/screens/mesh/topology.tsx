@@ -29,7 +29,7 @@ const edgeID = (c: Edge) => JSON.stringify([c.From, c.To, c.Peer, c.Upstream, c.
 function IntentionDecision({ edge }: { edge: Edge }) {
   if (edge.Result === 'allow') return <HealthBadge health="passing" label="allowed" />;
   if (edge.Result === 'deny') return <HealthBadge health="critical" label="denied" />;
-  return edge.Result ? <HealthBadge health="warning" label="some requests" /> : <span class="quiet">? unknown</span>;
+  return edge.Result ? <HealthBadge health="warning" label="per request" /> : <span class="quiet">? unknown</span>;
 }
 
 /** Returns the failed condition of an edge with an upstream, or else the intention that decides. */
@@ -40,12 +40,12 @@ const describeUpstream = (c: Edge): string =>
   !c.Proxies ? 'none' : c.Upstream !== c.To ? `as ${c.Upstream}` : c.Address || (c.Proxies === 1 ? '1 proxy' : `${c.Proxies} proxies`);
 
 const columns: Column<EdgeRow>[] = [
-  { title: 'From', text: c => c.from, sortValue: c => c.n, width: 'minmax(12ch, 1fr)' },
-  { title: 'To', text: c => c.to, width: 'minmax(12ch, 1fr)' },
-  { title: 'Upstream', text: describeUpstream, width: 'minmax(15ch, 1fr)' },
+  { title: 'Downstream', text: c => c.from, sortValue: c => c.n, width: 'minmax(12ch, 1fr)' },
+  { title: 'Upstream', text: c => c.to, width: 'minmax(12ch, 1fr)' },
+  { title: 'Upstream config', text: describeUpstream, width: 'minmax(16ch, 1fr)' },
   {
-    title: 'Calls',
-    text: c => ({ allow: 'allowed', deny: 'denied', permissions: 'some requests', '': 'unknown' })[c.Result ?? ''],
+    title: 'Traffic',
+    text: c => ({ allow: 'allowed', deny: 'denied', permissions: 'per request', '': 'unknown' })[c.Result ?? ''],
     cell: c => <IntentionDecision edge={c} />,
     width: '16ch',
   },
@@ -57,7 +57,7 @@ const proxyColumns: Column<Proxy>[] = [
   { title: 'Health', text: p => p.Status, cell: p => <HealthBadge health={p.Status} />, width: '13ch' },
   { title: 'Proxy', text: p => p.ID, width: 'minmax(16ch, 2fr)' },
   { title: 'Address', text: p => `${p.Address}:${p.Port}`, width: 'minmax(18ch, 1fr)' },
-  { title: 'Kind', text: p => (p.Native ? 'no proxy needed' : p.Transparent ? 'transparent' : 'with upstreams'), width: '16ch' },
+  { title: 'Mode', text: p => (p.Native ? 'native' : p.Transparent ? 'transparent' : 'explicit'), width: '16ch' },
   { title: 'Reason', text: p => p.Reason ?? '', width: 'minmax(12ch, 2fr)' },
 ];
 
@@ -83,7 +83,7 @@ function toEdgeRows(t: Topology): Map<string, EdgeRow> {
 
 /** Shows a target with its number of healthy instances. */
 function TargetSummary({ target: t }: { target: Target }) {
-  const remoteLocation = t.Peer ? `in the cluster ${escapeInvisible(t.Peer)}` : t.Datacenter && `in datacenter ${escapeInvisible(t.Datacenter)}`;
+  const remoteLocation = t.Peer ? `in peer cluster ${escapeInvisible(t.Peer)}` : t.Datacenter && `in datacenter ${escapeInvisible(t.Datacenter)}`;
   return (
     <span>
       {remoteLocation ? escapeInvisible(t.Service) : <a href={screenURL('services', t.Service)}>{escapeInvisible(t.Service)}</a>}
@@ -107,7 +107,7 @@ function DiscoveryChain({ chain: c }: { chain: Chain }) {
               <ul>
                 {s.Targets.slice(1).map((t, n) => (
                   <li>
-                    <span class="quiet">{n === 0 ? 'if unhealthy' : 'then'}</span> <TargetSummary target={t} />
+                    <span class="quiet">{n === 0 ? 'fails over to' : 'then'}</span> <TargetSummary target={t} />
                   </li>
                 ))}
               </ul>
@@ -140,7 +140,7 @@ export default function ServiceTopology({ args: [name = ''] }: { args: string[] 
       </header>
       <ServiceTabs name={name} />
       <Table
-        label="calls"
+        label="connections"
         source={edges}
         columns={columns}
         isProblem={c => !!c.Proxies && !!firstFailedStep(c)}
@@ -153,7 +153,7 @@ export default function ServiceTopology({ args: [name = ''] }: { args: string[] 
       />
       {chain && (
         <>
-          <h2>Where calls to {escapeInvisible(name)} go</h2>
+          <h2>Routing for {escapeInvisible(name)}</h2>
           <DiscoveryChain chain={chain} />
         </>
       )}
@@ -167,7 +167,7 @@ export default function ServiceTopology({ args: [name = ''] }: { args: string[] 
             columns={proxyColumns}
             sort="Node"
             href={p => screenURL('services', p.Service, 'instances', p.Node, p.ID)}
-            emptyText={`${escapeInvisible(name)} has no proxy that you may see, so it takes no part in the mesh.`}
+            emptyText={`No proxies found. Either ${escapeInvisible(name)} is not in the service mesh, or your token cannot read its proxies.`}
           />
         </>
       )}
@@ -193,11 +193,11 @@ export function ConnectivityCheck({ args: [from = '', to = ''] }: { args: string
       <LoadNotice source={all} />
       {edges.length > 0 && (
         <p role="status">
-          <HealthBadge health={partlyWorks ? 'warning' : failed ? 'critical' : 'passing'} label={partlyWorks ? 'A part of the calls works' : failed ? 'The calls fail' : 'The calls work'} />
+          <HealthBadge health={partlyWorks ? 'warning' : failed ? 'critical' : 'passing'} label={partlyWorks ? 'Some connections will fail' : failed ? 'Connections will fail' : 'Connections should succeed'} />
           {failed && `: ${escapeInvisible(failed.Text)}`}
         </p>
       )}
-      {t && edges.length === 0 && <p class="notice">The agent knows no calls between these services.</p>}
+      {t && edges.length === 0 && <p class="notice">No connections found between these services.</p>}
       {edges.map(c => (
         <section key={edgeID(c)}>
           {edges.length > 1 && <h2>To {escapeInvisible(c.To)}</h2>}
@@ -214,13 +214,13 @@ export function ConnectivityCheck({ args: [from = '', to = ''] }: { args: string
       {edges.length > 0 && (
         <p>
           <a class="button" href={withQuery(screenURL('intentions'), { from, to: edges[0]!.To })}>
-            Change intentions
+            Edit intentions
           </a>
         </p>
       )}
       {chain && (
         <>
-          <h2>Where calls to {escapeInvisible(to)} go</h2>
+          <h2>Routing for {escapeInvisible(to)}</h2>
           <DiscoveryChain chain={chain} />
         </>
       )}
