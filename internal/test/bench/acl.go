@@ -74,7 +74,7 @@ func benchACLOverhead(ctx context.Context, c Config) ([]Measurement, error) {
 				if err != nil {
 					return out, err
 				}
-				m.Scenario, m.Case = "acl: one server, without and with access control", name+", "+k.name
+				m.Scenario, m.Case = "acl: single server, ACLs off and on", name+", "+k.name
 				runs[k.name] = append(runs[k.name], m)
 				pair[k.name] = m.CPU
 			}
@@ -84,7 +84,7 @@ func benchACLOverhead(ctx context.Context, c Config) ([]Measurement, error) {
 		}
 		out = append(out, medianCPU(runs["off"]), medianCPU(runs["on"]))
 		if slices.Sort(ratios); len(ratios) > 0 {
-			fmt.Fprintf(c.Log, "%s: access control takes %.2f times the CPU (%.2f to %.2f)\n", name, ratios[len(ratios)/2], ratios[0], ratios[len(ratios)-1])
+			fmt.Fprintf(c.Log, "%s: ACLs use %.2fx the CPU (range %.2f to %.2f)\n", name, ratios[len(ratios)/2], ratios[0], ratios[len(ratios)-1])
 		}
 	}
 	return withACLs.measureInvalidTokenFlood(ctx, c, out)
@@ -151,7 +151,7 @@ func benchAuthorizedRequests(ctx context.Context, c Config) ([]Measurement, erro
 		if err != nil {
 			return out, err
 		}
-		m.Scenario, m.Case = "authorized: one server with ACLs", l.name
+		m.Scenario, m.Case = "authorized: single server with ACLs", l.name
 		c.logResult(m)
 		out = append(out, m)
 	}
@@ -165,7 +165,7 @@ func (a *agentSet) measureInvalidTokenFlood(ctx context.Context, c Config, out [
 		loading, stop := context.WithCancel(ctx)
 		ended := make(chan struct{})
 		if flood {
-			name = "get beside a client with wrong tokens"
+			name = "get during a flood of invalid tokens"
 			wrong := a.newReadLoop("")
 			wrong.Clients, wrong.Duration = aclClients, time.Hour
 			wrong.Request = func(buf []byte, client, n int) []byte {
@@ -186,7 +186,7 @@ func (a *agentSet) measureInvalidTokenFlood(ctx context.Context, c Config, out [
 		if err != nil {
 			return out, err
 		}
-		m.Scenario, m.Case = "acl: one server with access control", name
+		m.Scenario, m.Case = "acl: single server with ACLs", name
 		c.logResult(m)
 		out = append(out, m)
 	}

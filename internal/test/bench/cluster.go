@@ -96,7 +96,7 @@ func (a *agentSet) findLeader(ctx context.Context) (leader, follower int, err er
 			return i, (i + 1) % a.servers, nil
 		}
 	}
-	return 0, 0, errors.New("no running server is the leader")
+	return 0, 0, errors.New("no leader found")
 }
 
 func (a *agentSet) getJSON(ctx context.Context, i int, path string, into any) error {

@@ -40,8 +40,8 @@ func benchConfigEntries(ctx context.Context, c Config) ([]Measurement, error) {
 		}
 		return time.Since(begin), err
 	}
-	few := Measurement{Scenario: "entries: one server, flushed writes, one after the other", Case: "one more entry beside few"}
-	many := Measurement{Scenario: few.Scenario, Case: fmt.Sprintf("one more entry beside %d", entryServices)}
+	few := Measurement{Scenario: "entries: single server, sequential writes with fsync", Case: "add an entry to a nearly empty store"}
+	many := Measurement{Scenario: few.Scenario, Case: fmt.Sprintf("add an entry to a store of %d", entryServices)}
 	for n := range entryServices + entryTrials {
 		took, err := write(fmt.Sprintf("service-%d", n))
 		if err != nil {
@@ -54,6 +54,6 @@ func benchConfigEntries(ctx context.Context, c Config) ([]Measurement, error) {
 		}
 	}
 	ratio := float64(load.Percentile(sortedTimes(many.Times), 50)) / float64(load.Percentile(sortedTimes(few.Times), 50))
-	fmt.Fprintf(c.Log, "one more entry beside %d takes %.2f times as long as beside few\n", entryServices, ratio)
+	fmt.Fprintf(c.Log, "adding an entry to a store of %d takes %.2fx as long as with a nearly empty store\n", entryServices, ratio)
 	return []Measurement{few, many}, nil
 }

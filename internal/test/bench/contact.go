@@ -66,5 +66,5 @@ func (a *agentSet) moveLeaderToForwardingTarget(ctx context.Context, agent int) 
 			return err
 		}
 	}
-	return fmt.Errorf("the server of client agent %d does not become the leader", agent)
+	return fmt.Errorf("failed to transfer leadership to the server used by client agent %d", agent)
 }

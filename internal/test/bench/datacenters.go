@@ -87,16 +87,16 @@ func (a *agentSet) measureCrossDCReads(ctx context.Context, c Config, proxyAddr 
 	var out []Measurement
 	for _, path := range []string{"/v1/kv/bench/ready", "/v1/health/service/web"} {
 		for _, k := range []struct{ name, address, query string }{
-			{"from the server there", proxyAddr + ":8500", ""},
-			{"?dc= through a server here", a.procs[0].Spec.HTTPAddr(), "?dc=dc2"},
-			{"?dc= through a client agent here", a.procs[1].Spec.HTTPAddr(), "?dc=dc2"},
+			{"directly from the remote server", proxyAddr + ":8500", ""},
+			{"?dc= through a local server", a.procs[0].Spec.HTTPAddr(), "?dc=dc2"},
+			{"?dc= through a local client agent", a.procs[1].Spec.HTTPAddr(), "?dc=dc2"},
 		} {
 			request := load.AppendGet(nil, k.address, path+k.query)
 			m, err := a.measureLoop(ctx, c, load.Loop{Address: k.address, Clients: 16, Request: func(buf []byte, _, _ int) []byte { return append(buf, request...) }})
 			if err != nil {
 				return out, err
 			}
-			m.Scenario = "datacenters: reads over a border with a round trip of " + (2 * oneWayDelay).String()
+			m.Scenario = "datacenters: cross-datacenter reads with a round-trip time of " + (2 * oneWayDelay).String()
 			m.Case = strings.Join([]string{path, k.name}, ", ")
 			c.logResult(m)
 			out = append(out, m)
@@ -121,7 +121,7 @@ func (a *agentSet) measureCrossDCWatches(ctx context.Context, c Config, n int) (
 		if err := subject.change(0); err != nil {
 			return out, err
 		}
-		name := "datacenters: " + strconv.Itoa(n) + " blocking queries for a " + subject.name + " of the other datacenter"
+		name := "datacenters: " + strconv.Itoa(n) + " blocking queries for a " + subject.name + " in a remote datacenter"
 		changes, evaluations := 0, int64(0)
 		w := watchLoad{agents: &agentSet{procs: a.procs[1:2], servers: 1, http: a.http}, path: subject.path, query: "&dc=dc2", n: n, change: func(ctx context.Context, _ int) error {
 			blocking, err := a.readStat(ctx, 2, "consul", "blocking_queries")
@@ -132,7 +132,7 @@ func (a *agentSet) measureCrossDCWatches(ctx context.Context, c Config, n int) (
 			changes++
 			return subject.change(changes)
 		}}
-		m := Measurement{Scenario: name, Case: "a change until the answers"}
+		m := Measurement{Scenario: name, Case: "time from change to response"}
 		for range max(3, c.Trials/3) {
 			r, err := w.runRound(ctx)
 			if err != nil {
@@ -140,7 +140,7 @@ func (a *agentSet) measureCrossDCWatches(ctx context.Context, c Config, n int) (
 			}
 			m.Times = append(m.Times, r.times...)
 		}
-		out = append(out, m, Measurement{Scenario: name, Case: "blocking queries at the server there", Count: evaluations})
+		out = append(out, m, Measurement{Scenario: name, Case: "blocking queries on the remote server", Count: evaluations})
 	}
 	return out, nil
 }

@@ -93,11 +93,11 @@ func (a *agentSet) measureRegistration(ctx context.Context, c Config, leader, ag
 		return m, all, err
 	}
 	m = Measurement{
-		Scenario: "register: services with a check, with a client agent of three servers", Case: "register with the agent", Clients: clients,
+		Scenario: "register: services with one check each, three servers and a client agent", Case: "register with the agent", Clients: clients,
 		Rate: r.Rate(), Ops: r.Ops, Errors: r.Errors, Problem: r.Problem, P50: r.P50, P99: r.P99, CPU: (after - before) / time.Duration(c.Services),
 	}
 	all = Measurement{
-		Scenario: "register: first request until the leader's catalog has all", Case: fmt.Sprintf("%d services, %d clients", c.Services, clients), Times: []time.Duration{took},
+		Scenario: "register: time until all services are in the leader's catalog", Case: fmt.Sprintf("%d services, %d clients", c.Services, clients), Times: []time.Duration{took},
 	}
 	return m, all, nil
 }
@@ -126,7 +126,7 @@ func (a *agentSet) awaitCatalog(ctx context.Context, agent int, begin string, n 
 			return ctx.Err()
 		}
 	}
-	return fmt.Errorf("%s has %d of %d services after a minute", address, have, n)
+	return fmt.Errorf("%s has only %d of %d services after one minute", address, have, n)
 }
 
 // registerWebInstances registers n nodes without agents, each with an instance of the service "web" and a passing
@@ -195,7 +195,7 @@ func benchHealth(ctx context.Context, c Config) ([]Measurement, error) {
 			if err != nil {
 				return out, err
 			}
-			m.Scenario = "health: /v1/health/service of 100 instances, three servers and a client agent"
+			m.Scenario = "health: /v1/health/service with 100 instances, three servers and a client agent"
 			c.logResult(m)
 			out = append(out, m)
 		}
@@ -226,7 +226,8 @@ func benchFanout(ctx context.Context, c Config) ([]Measurement, error) {
 			return sendPut(at, "/v1/catalog/register", fmt.Sprintf(
 				`{"Node":"web-node0","SkipNodeUpdate":true,"Check":{"CheckID":"service:web-0","Name":"port","Status":"%s","ServiceID":"web-0"}}`, []string{"critical", "passing"}[changes%2]))
 		}}
-		m := Measurement{Scenario: "fanout: " + strconv.Itoa(n) + " blocking queries on a service of 3 instances; a check's change until the last answer", Case: k.name}
+		m := Measurement{Scenario: "fanout: " + strconv.Itoa(n) + " blocking queries on a service with 3 instances; time from " +
+			"check update to last response", Case: k.name}
 		before, err := a.totalCPUTime()
 		if err != nil {
 			return nil, err
@@ -234,7 +235,7 @@ func benchFanout(ctx context.Context, c Config) ([]Measurement, error) {
 		for range max(3, c.Trials/3) {
 			r, err := w.runRound(ctx)
 			if err != nil {
-				return nil, fmt.Errorf("fanout at the %s: %w", k.name, err)
+				return nil, fmt.Errorf("fanout on the %s: %w", k.name, err)
 			}
 			fmt.Fprintf(c.Log, "%s: %s\n", m.Case, r)
 			m.Times = append(m.Times, r.times...)
@@ -243,7 +244,7 @@ func benchFanout(ctx context.Context, c Config) ([]Measurement, error) {
 		if err != nil {
 			return nil, err
 		}
-		out = append(out, m, Measurement{Scenario: m.Scenario, Case: k.name + ", µs CPU a watcher, parking included", Count: (after - before).Microseconds() / int64(len(m.Times))})
+		out = append(out, m, Measurement{Scenario: m.Scenario, Case: k.name + ", µs CPU per watcher, including setup", Count: (after - before).Microseconds() / int64(len(m.Times))})
 	}
 	return out, nil
 }
@@ -251,7 +252,7 @@ func benchFanout(ctx context.Context, c Config) ([]Measurement, error) {
 // benchManyServices measures one server with many services that have a check each.
 func benchManyServices(ctx context.Context, c Config) ([]Measurement, error) {
 	n := 5 * c.Services
-	scenario := "services: " + strconv.Itoa(n) + " services with a check each on one agent, a server on disk"
+	scenario := "services: " + strconv.Itoa(n) + " services with one check each on a single disk-backed server"
 	var out []Measurement
 	for _, k := range []struct {
 		name string
@@ -329,9 +330,9 @@ func (c Config) measureManyServices(ctx context.Context, n, tcp int) ([]Measurem
 		return nil, fmt.Errorf("the agent has no data on disk: %w", err)
 	}
 	return []Measurement{
-		{Case: "resident before", Bytes: idle.RSS},
-		{Case: "resident", Bytes: after.RSS},
-		{Case: "at rest", Share: max(share, 1e-6)},
-		{Case: "registered after", Times: []time.Duration{took}},
+		{Case: "RSS before registration", Bytes: idle.RSS},
+		{Case: "RSS", Bytes: after.RSS},
+		{Case: "idle CPU", Share: max(share, 1e-6)},
+		{Case: "time to register", Times: []time.Duration{took}},
 	}, cmp.Or(ctx.Err(), a.profileHeap(ctx, c, "services tcp"+strconv.Itoa(tcp)))
 }

@@ -23,10 +23,10 @@ func benchDNS(ctx context.Context, c Config) ([]Measurement, error) {
 		agent int
 		qtype uint16
 	}{
-		{"A at the leader", leader, load.TypeA},
-		{"SRV at the leader", leader, load.TypeSRV},
-		{"A at a client agent", a.servers, load.TypeA},
-		{"SRV at a client agent", a.servers, load.TypeSRV},
+		{"A on the leader", leader, load.TypeA},
+		{"SRV on the leader", leader, load.TypeSRV},
+		{"A on a client agent", a.servers, load.TypeA},
+		{"SRV on a client agent", a.servers, load.TypeSRV},
 	} {
 		question := load.NewDNSQuery(k.qtype)
 		at := net.JoinHostPort(a.procs[k.agent].Spec.Bind, "8600")
@@ -35,7 +35,7 @@ func benchDNS(ctx context.Context, c Config) ([]Measurement, error) {
 			if err != nil {
 				return out, err
 			}
-			m.Scenario = "dns: a service of 3 instances over UDP, three servers and a client agent"
+			m.Scenario = "dns: UDP lookups of a service with 3 instances, three servers and a client agent"
 			c.logResult(m)
 			out = append(out, m)
 		}

@@ -64,7 +64,7 @@ func benchGrowth(ctx context.Context, c Config) ([]Measurement, error) {
 				return out, fmt.Errorf("%d %s: %w", size, p.name, err)
 			}
 			for _, m := range rows {
-				m.Scenario, m.Size = fmt.Sprintf("growth: one server with %d %s", size, p.name), size
+				m.Scenario, m.Size = fmt.Sprintf("growth: single server with %d %s", size, p.name), size
 				out = append(out, m)
 			}
 			fmt.Fprintf(c.Log, "measured %d %s\n", size, p.name)

@@ -87,7 +87,7 @@ func benchKV(ctx context.Context, c Config) ([]Measurement, error) {
 			if err != nil {
 				return out, err
 			}
-			m.Scenario = "kv: three servers, writes flushed, values of 128 B"
+			m.Scenario = "kv: three servers, fsync enabled, 128 B values"
 			c.logResult(m)
 			out = append(out, m)
 		}
@@ -122,8 +122,8 @@ func benchLists(ctx context.Context, c Config) ([]Measurement, error) {
 		}{
 			{"1,000 keys, unchanged", "bench/000", false},
 			{"10,000 keys, unchanged", "bench/00", false},
-			{"1,000 keys, with a write before each", "bench/000", true},
-			{"10,000 keys, with a write before each", "bench/00", true},
+			{"1,000 keys, write before each list", "bench/000", true},
+			{"10,000 keys, write before each list", "bench/00", true},
 		} {
 			l := load.Loop{Address: leader, Dial: p.dial, Clients: 1, Request: func(buf []byte, _, _ int) []byte {
 				return p.appendList(buf, leader, k.prefix)
@@ -135,7 +135,7 @@ func benchLists(ctx context.Context, c Config) ([]Measurement, error) {
 			if err != nil {
 				return out, err
 			}
-			m.Scenario = "lists: keys with values of 128 B, at the leader of three servers"
+			m.Scenario = "lists: 128 B values, on the leader of three servers"
 			c.logResult(m)
 			out = append(out, m)
 		}

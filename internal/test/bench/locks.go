@@ -75,7 +75,7 @@ func (l *locker) Try(key []byte) (problem string, end bool) {
 			return problem, end
 		}
 		if string(l.Body()) != "true" {
-			return verb[1:] + " was answered with " + string(l.Body()), false
+			return verb[1:] + " returned " + string(l.Body()), false
 		}
 	}
 	return "", false
@@ -161,7 +161,7 @@ func benchExpiry(ctx context.Context, c Config) ([]Measurement, error) {
 		select {
 		case e = <-results:
 		case <-time.After(expiryTTL + 10*time.Second):
-			return nil, fmt.Errorf("%d keys with a TTL of %v have not all expired 10 s later", total, expiryTTL)
+			return nil, fmt.Errorf("not all of the %d keys with a TTL of %v were deleted within 10 s of expiring", total, expiryTTL)
 		case <-ctx.Done():
 			return nil, ctx.Err()
 		}
@@ -171,13 +171,13 @@ func benchExpiry(ctx context.Context, c Config) ([]Measurement, error) {
 		}
 		slices.Sort(e.late)
 		m := Measurement{
-			Scenario: "expiry: three servers, keys with a TTL; latency is the time from their end to their deletion",
+			Scenario: "expiry: three servers, keys with a TTL; latency is the time from expiry to deletion",
 			Case:     "keys with a TTL of " + expiryTTL.String(), Clients: expiryClients,
 			Rate: float64(len(e.late)) / e.took.Seconds(), Ops: len(e.late), Errors: e.early,
 			P50: load.Percentile(e.late, 50), P99: load.Percentile(e.late, 99), CPU: (after - before) / time.Duration(total),
 		}
 		if e.early > 0 {
-			m.Problem = "keys were deleted before their time"
+			m.Problem = "keys were deleted before they expired"
 		}
 		c.logResult(m)
 		return []Measurement{m}, nil
@@ -210,7 +210,7 @@ func (a *agentSet) watchExpirations(ctx context.Context, address string, n int) 
 	for f := (frame{}); f.Type != "ready"; {
 		if err := frames.Decode(&f); err != nil {
 			resp.Body.Close()
-			return nil, fmt.Errorf("follow keys: %w", err)
+			return nil, fmt.Errorf("watch keys: %w", err)
 		}
 	}
 	done := make(chan expiryResult, 1)

@@ -34,7 +34,7 @@ type Measurement struct {
 }
 
 // NothingMeasured is the remark in tables for a load without operations.
-const NothingMeasured = "no operation ended in time: raise -duration"
+const NothingMeasured = "no operations completed in time; increase -duration"
 
 // WriteTable writes measurements as text, with a table for each scenario.
 func WriteTable(w io.Writer, all []Measurement) error {
@@ -83,13 +83,13 @@ func (m Measurement) formatValue() string {
 		return formatMillis(m.Times[0]) + " ms"
 	case len(m.Times) > 0:
 		sorted := sortedTimes(m.Times)
-		return fmt.Sprintf("median %s ms, worst %s ms of %d", formatMillis(load.Percentile(sorted, 50)), formatMillis(sorted[len(sorted)-1]), len(sorted))
+		return fmt.Sprintf("median %s ms, max %s ms (n=%d)", formatMillis(load.Percentile(sorted, 50)), formatMillis(sorted[len(sorted)-1]), len(sorted))
 	case m.Bytes != 0 && m.Each:
 		return fmt.Sprintf("%.1f KiB", float64(m.Bytes)/(1<<10))
 	case m.Bytes != 0:
 		return fmt.Sprintf("%.1f MiB", float64(m.Bytes)/(1<<20))
 	case m.Share != 0:
-		return fmt.Sprintf("%.2f %% of a processor", 100*m.Share)
+		return fmt.Sprintf("%.2f%% of a core", 100*m.Share)
 	default:
 		return strconv.FormatInt(m.Count, 10)
 	}

@@ -52,29 +52,29 @@ type Scenario struct {
 // Scenarios returns all scenarios in the order in which they run.
 func Scenarios() []Scenario {
 	return []Scenario{
-		{"kv", "KV put and get through leader, follower and client agent of three servers", Etcd, false, benchKV},
-		{"lists", "lists of 1,000 and 10,000 keys, unchanged and after a change", Etcd, false, benchLists},
-		{"tls", "KV put in plain text and under full TLS, side by side", Ctl, false, benchTLSOverhead},
-		{"locks", "64 clients that lock and unlock keys", Consul, false, benchLocks},
-		{"txn", "transactions of 16 operations", Consul, false, benchTransactions},
-		{"expiry", "keys with a TTL, 1,000 a second: time from their end to their deletion", Ctl, false, benchExpiry},
-		{"startup", "exec to first write: dev, one server on disk, restart with many keys", Etcd, false, benchStartup},
-		{"failover", "SIGKILL of the leader to the first write through a survivor", Etcd, false, benchFailover},
-		{"silent", "a suspended or disconnected leader to the first write through a survivor", Ctl, false, benchSilentLeader},
+		{"kv", "KV put and get through the leader, a follower and a client agent (three servers)", Etcd, false, benchKV},
+		{"lists", "listing 1,000 and 10,000 keys, with and without writes in between", Etcd, false, benchLists},
+		{"tls", "KV put with and without TLS", Ctl, false, benchTLSOverhead},
+		{"locks", "64 clients acquiring and releasing locks", Consul, false, benchLocks},
+		{"txn", "transactions with 16 operations each", Consul, false, benchTransactions},
+		{"expiry", "time from TTL expiry to deletion, at 1,000 keys per second", Ctl, false, benchExpiry},
+		{"startup", "time from process start to first write: dev mode, disk-backed server, and restart with many keys", Etcd, false, benchStartup},
+		{"failover", "time until writes resume after the leader is killed", Etcd, false, benchFailover},
+		{"silent", "time until writes resume after the leader is suspended or disconnected", Ctl, false, benchSilentLeader},
 		{"memory", "resident memory, idle and with many keys", Etcd, false, benchMemory},
-		{"watchers", "blocking queries on one key: the last answer, and the memory for each", Etcd, false, benchWatchers},
-		{"register", "registration of services with an agent, until the leader's catalog has all", Consul, false, benchRegistration},
-		{"health", "health of a service of 100 instances, through leader, follower and client agent", Consul, false, benchHealth},
-		{"acl", "KV get and DNS without and with access control, and beside a client with wrong tokens", Ctl, false, benchACLOverhead},
-		{"authorized", "KV get, KV put and service registration with a narrow ACL token", Ctl, false, benchAuthorizedRequests},
-		{"entries", "one more configuration entry, beside few and beside 5,000", Ctl, false, benchConfigEntries},
-		{"dns", "DNS A and SRV of a service of 3 instances over UDP, at a server and at a client agent", Consul, false, benchDNS},
-		{"fanout", "1,000 blocking queries on one service: the last answer", Consul, false, benchFanout},
-		{"datacenters", "reads and 1,000 blocking queries over a border with a delay, and their number behind it", Ctl, false, benchCrossDC},
-		{"services", "many services with checks on one agent: memory and processor time at rest", Consul, false, benchManyServices},
-		{"calm", "elections under full load (takes -calm)", Ctl, true, benchLeaderStability},
-		{"growth", "reads, writes, lists, snapshots, restarts and memory up to ten times -keys and -services", Ctl, true, benchGrowth},
-		{"snapshots", "saving and restoring a large state: time, memory, and writes meanwhile (takes -state)", Ctl, true, benchSnapshots},
+		{"watchers", "blocking queries on one key: time to the last response, and memory per query", Etcd, false, benchWatchers},
+		{"register", "time to register services with an agent and sync them to the catalog", Consul, false, benchRegistration},
+		{"health", "health queries for a service with 100 instances through the leader, a follower and a client agent", Consul, false, benchHealth},
+		{"acl", "KV get and DNS with and without ACLs, and during a flood of invalid tokens", Ctl, false, benchACLOverhead},
+		{"authorized", "KV get, KV put and service registration with a least-privilege ACL token", Ctl, false, benchAuthorizedRequests},
+		{"entries", "writing a config entry to a nearly empty store and to a store with 5,000 entries", Ctl, false, benchConfigEntries},
+		{"dns", "A and SRV lookups over UDP for a service with 3 instances, on a server and a client agent", Consul, false, benchDNS},
+		{"fanout", "1,000 blocking queries on one service: time to the last response", Consul, false, benchFanout},
+		{"datacenters", "cross-datacenter reads and 1,000 blocking queries with WAN latency, and how many queries cross the WAN", Ctl, false, benchCrossDC},
+		{"services", "idle memory and CPU usage of an agent with many services and checks", Consul, false, benchManyServices},
+		{"calm", "leader elections under full load (see -calm)", Ctl, true, benchLeaderStability},
+		{"growth", "reads, writes, lists, snapshots, restarts and memory as the state grows to ten times -keys and -services", Ctl, true, benchGrowth},
+		{"snapshots", "saving and restoring a large snapshot: time, memory and concurrent write rate (see -state)", Ctl, true, benchSnapshots},
 	}
 }
 
@@ -162,7 +162,7 @@ func benchLeaderStability(ctx context.Context, c Config) ([]Measurement, error) 
 }
 
 func benchMemory(ctx context.Context, c Config) ([]Measurement, error) {
-	name := "memory: resident, after " + c.Duration.String() + " of rest"
+	name := "memory: RSS after idling for " + c.Duration.String()
 	var out []Measurement
 	measure := func(what string, dev bool, keys int) error {
 		p, err := c.startSingleAgent(ctx, "memory", dev, nil)
@@ -184,7 +184,7 @@ func benchMemory(ctx context.Context, c Config) ([]Measurement, error) {
 		}
 		out = append(out,
 			Measurement{Scenario: name, Case: what, Bytes: u.RSS},
-			Measurement{Scenario: name, Case: what + ", without pages of files", Bytes: private})
+			Measurement{Scenario: name, Case: what + ", excluding file-backed pages", Bytes: private})
 		return c.singleAgentSet(p).profileHeap(ctx, c, "memory "+what)
 	}
 	if c.Kind != Etcd {
@@ -192,14 +192,14 @@ func benchMemory(ctx context.Context, c Config) ([]Measurement, error) {
 			return nil, err
 		}
 	}
-	if err := measure("one server, idle", false, 0); err != nil {
+	if err := measure("single server, idle", false, 0); err != nil {
 		return out, err
 	}
-	if err := measure("one server, "+strconv.Itoa(c.Keys)+" keys of 128 B", false, c.Keys); err != nil {
+	if err := measure("single server, "+strconv.Itoa(c.Keys)+" keys with 128 B values", false, c.Keys); err != nil {
 		return out, err
 	}
 	if info, err := os.Stat(c.Binary); err == nil {
-		out = append(out, Measurement{Scenario: name, Case: "file of the program", Bytes: info.Size()})
+		out = append(out, Measurement{Scenario: name, Case: "binary size", Bytes: info.Size()})
 	}
 	return out, nil
 }

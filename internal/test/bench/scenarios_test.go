@@ -33,7 +33,7 @@ kv
 get leader, 1 clients: status 500
 
 failover
-  defaults  median 2.00 ms, worst 3.00 ms of 3
+  defaults  median 2.00 ms, max 3.00 ms (n=3)
 
 memory
   idle  30.0 MiB

@@ -44,10 +44,10 @@ func benchSilentLeader(ctx context.Context, c Config) (all []Measurement, err er
 		func(leader int) error { return cluster.Process(leader).Resume() },
 	}}
 	if fabric.CanIsolate() {
-		cases = append(cases, silenceCase{"disconnected machine", fabric.Isolate, fabric.Heal})
+		cases = append(cases, silenceCase{"disconnected host", fabric.Isolate, fabric.Heal})
 	}
 	for _, s := range cases {
-		m := Measurement{Scenario: "silent: silence of the leader to the first write through a survivor", Case: s.name}
+		m := Measurement{Scenario: "silent: time until writes resume after the leader stops responding", Case: s.name}
 		for trial := range c.Trials {
 			took, err := s.measureFailover(ctx, cluster)
 			if err != nil {

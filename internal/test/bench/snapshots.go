@@ -75,12 +75,12 @@ func benchSnapshots(ctx context.Context, c Config) (rows []Measurement, err erro
 	add := func(what string, u usage) {
 		rows = append(rows,
 			Measurement{Scenario: name, Case: what, Times: []time.Duration{u.took}},
-			Measurement{Scenario: name, Case: what + ": processor time", Times: []time.Duration{u.cpu}},
-			Measurement{Scenario: name, Case: what + ": further memory", Bytes: max(u.growth, 1)})
-		fmt.Fprintf(c.Log, "%s: %s ms, %s ms CPU, %d MiB further memory\n", what, formatMillis(u.took), formatMillis(u.cpu), u.growth>>20)
+			Measurement{Scenario: name, Case: what + ": CPU time", Times: []time.Duration{u.cpu}},
+			Measurement{Scenario: name, Case: what + ": additional memory", Bytes: max(u.growth, 1)})
+		fmt.Fprintf(c.Log, "%s: %s ms, %s ms CPU, %d MiB additional memory\n", what, formatMillis(u.took), formatMillis(u.cpu), u.growth>>20)
 	}
 
-	rows = append(rows, Measurement{Scenario: name, Case: "memory of the state", Bytes: max(filled.finalGrowth, 1)})
+	rows = append(rows, Measurement{Scenario: name, Case: "memory used by the state", Bytes: max(filled.finalGrowth, 1)})
 	alone, err := a.measureUsage(save)
 	if err != nil {
 		return rows, err
@@ -97,7 +97,7 @@ func benchSnapshots(ctx context.Context, c Config) (rows []Measurement, err erro
 	}
 	add("restore", restored)
 	if _, err := a.sendRequest(ctx, http.MethodGet, leader, "/v1/kv/late"); err == nil {
-		return rows, errors.New("a key that was written after the save exists after the restore")
+		return rows, errors.New("a key written after the snapshot still exists after the restore")
 	}
 	if _, err := a.sendRequest(ctx, http.MethodGet, leader, "/v1/kv/"+stateKey(0)); err != nil {
 		return rows, err
@@ -111,29 +111,29 @@ func benchSnapshots(ctx context.Context, c Config) (rows []Measurement, err erro
 	if err := errors.Join(err, writing.stop()); err != nil {
 		return rows, err
 	}
-	add("save under writes", busy)
-	fmt.Fprintf(c.Log, "writes a second: %.0f before, %.0f during the save\n", before, during)
-	rows = append(rows, Measurement{Scenario: name, Case: "writes a second before", Count: int64(before)},
-		Measurement{Scenario: name, Case: "writes a second during the save", Count: int64(during)})
+	add("save under write load", busy)
+	fmt.Fprintf(c.Log, "writes/s: %.0f before the save, %.0f during the save\n", before, during)
+	rows = append(rows, Measurement{Scenario: name, Case: "writes/s before the save", Count: int64(before)},
+		Measurement{Scenario: name, Case: "writes/s during the save", Count: int64(during)})
 	if c.StateBytes < largeState {
 		return rows, nil
 	}
 	return rows, errors.Join(
-		alone.checkLimits("the save", maxSnapshotGrowth), busy.checkLimits("the save under writes", maxSnapshotGrowth),
+		alone.checkLimits("the save", maxSnapshotGrowth), busy.checkLimits("the save under write load", maxSnapshotGrowth),
 		restored.checkLimits("the restore", filled.finalGrowth+maxSnapshotGrowth), checkRate(before, during))
 }
 
 // checkLimits returns an error if an operation exceeded its limits.
 func (u usage) checkLimits(what string, maxGrowth int64) error {
 	if u.took > maxSnapshotTime || u.growth > maxGrowth {
-		return fmt.Errorf("%s took %v and %d MiB of memory, with limits of %v and %d MiB", what, u.took.Round(time.Second), u.growth>>20, maxSnapshotTime, maxGrowth>>20)
+		return fmt.Errorf("%s took %v and used %d MiB of memory; the limits are %v and %d MiB", what, u.took.Round(time.Second), u.growth>>20, maxSnapshotTime, maxGrowth>>20)
 	}
 	return nil
 }
 
 func checkRate(before, during float64) error {
 	if during < minSnapshotWriteRatio*before {
-		return fmt.Errorf("%.0f writes a second during the save, %.0f before", during, before)
+		return fmt.Errorf("write rate dropped to %.0f/s during the save, from %.0f/s", during, before)
 	}
 	return nil
 }

@@ -45,13 +45,13 @@ func timedStart(ctx context.Context, k Kind, spec agentproc.Spec) (*agentproc.Pr
 }
 
 func benchStartup(ctx context.Context, c Config) ([]Measurement, error) {
-	const name = "startup: exec to first acknowledged write"
+	const name = "startup: time from process start to first acknowledged write"
 	var out []Measurement
 	for _, dev := range []bool{true, false} {
 		if dev && c.Kind == Etcd {
 			continue
 		}
-		m := Measurement{Scenario: name, Case: map[bool]string{true: "dev agent", false: "one server on disk, empty"}[dev]}
+		m := Measurement{Scenario: name, Case: map[bool]string{true: "dev agent", false: "empty disk-backed server"}[dev]}
 		for range c.Trials {
 			took, err := c.timeFirstStart(ctx, dev)
 			if err != nil {
@@ -123,7 +123,7 @@ func benchFailover(ctx context.Context, c Config) ([]Measurement, error) {
 		return nil, err
 	}
 	defer a.close()
-	m := Measurement{Scenario: "failover: SIGKILL of the leader to the first write through a survivor", Case: "three servers, defaults"}
+	m := Measurement{Scenario: "failover: time until writes resume after the leader is killed (SIGKILL)", Case: "three servers, defaults"}
 	for trial := range c.Trials {
 		took, err := a.measureFailover(ctx)
 		if err != nil {
@@ -168,7 +168,7 @@ func (a *agentSet) measureFailover(ctx context.Context) (time.Duration, error) {
 		}
 	}
 	if took == 0 {
-		return 0, fmt.Errorf("no write within a minute\n%s", a.procs[(leader+1)%a.servers].LogTail(3000))
+		return 0, fmt.Errorf("no write succeeded within one minute\n%s", a.procs[(leader+1)%a.servers].LogTail(3000))
 	}
 	p, _, err := timedStart(ctx, a.kind, a.procs[leader].Spec)
 	if err != nil {

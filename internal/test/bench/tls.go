@@ -48,7 +48,7 @@ func benchTLSOverhead(ctx context.Context, c Config) ([]Measurement, error) {
 	}
 	defer tlsAgents.close()
 	var out []Measurement
-	kinds := []tlsCase{{"plain text", plain, nil}, {"TLS", tlsAgents, conf}}
+	kinds := []tlsCase{{"plaintext", plain, nil}, {"TLS", tlsAgents, conf}}
 	for _, through := range []string{"leader", "client agent"} {
 		runs := map[string][]Measurement{}
 		var ratios []float64
@@ -63,13 +63,13 @@ func benchTLSOverhead(ctx context.Context, c Config) ([]Measurement, error) {
 				runs[k.name] = append(runs[k.name], m)
 				pair[k.name] = m.CPU
 			}
-			if pair["plain text"] > 0 {
-				ratios = append(ratios, float64(pair["TLS"])/float64(pair["plain text"]))
+			if pair["plaintext"] > 0 {
+				ratios = append(ratios, float64(pair["TLS"])/float64(pair["plaintext"]))
 			}
 		}
-		out = append(out, medianCPU(runs["plain text"]), medianCPU(runs["TLS"]))
+		out = append(out, medianCPU(runs["plaintext"]), medianCPU(runs["TLS"]))
 		if slices.Sort(ratios); len(ratios) > 0 {
-			fmt.Fprintf(c.Log, "put %s: TLS takes %.2f times the CPU of plain text (%.2f to %.2f)\n",
+			fmt.Fprintf(c.Log, "put %s: TLS uses %.2fx the CPU of plaintext (range %.2f to %.2f)\n",
 				through, ratios[len(ratios)/2], ratios[0], ratios[len(ratios)-1])
 		}
 	}
@@ -171,6 +171,6 @@ func (a *agentSet) measurePutLoad(ctx context.Context, c Config, agent int, tlsC
 			return load.AppendPutKey(buf, address, benchKey(objectForRequest(client, n, benchKeys)), client, n, valueBytes)
 		},
 	})
-	m.Scenario = "tls: three servers and a client agent, writes flushed, values of 128 B"
+	m.Scenario = "tls: three servers and a client agent, fsync enabled, 128 B values"
 	return m, err
 }

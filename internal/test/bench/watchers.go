@@ -25,10 +25,10 @@ func benchWatchers(ctx context.Context, c Config) ([]Measurement, error) {
 	defer p.Kill()
 	w := newKeyWatchLoad(c.singleAgentSet(p), c.Watchers)
 	name := "watchers: " + strconv.Itoa(c.Watchers) + " blocking queries on one key"
-	last := Measurement{Scenario: name, Case: "write to the last answer"}
+	last := Measurement{Scenario: name, Case: "time from write to last response"}
 	rest := min(3*c.Duration, time.Minute) // the queries time out after five minutes
-	arrived := Measurement{Scenario: name, Case: "resident memory for each, when all have arrived", Each: true}
-	rested := Measurement{Scenario: name, Case: "resident memory for each, " + rest.String() + " later", Each: true}
+	arrived := Measurement{Scenario: name, Case: "RSS per query, once all are waiting", Each: true}
+	rested := Measurement{Scenario: name, Case: "RSS per query, " + rest.String() + " later", Each: true}
 	w.waiting = func(r roundResult) error { // for the first round; later ones use the memory that a server has kept
 		w.waiting = nil
 		backoff.Sleep(ctx, rest)
@@ -210,14 +210,14 @@ func (w *watchLoad) awaitAllBlocked(ctx context.Context, before serverStats) (se
 			return last.rss > 0 && now.cpu-last.cpu <= 30*time.Millisecond
 		}
 		return now.blocking >= before.blocking+int64(w.n) && now.goroutines >= last.goroutines-1 && now.rss > last.rss-last.rss/100
-	}, "the queries are not all parked")
+	}, "not all queries are waiting")
 }
 
 // awaitGoroutinesReleased waits until the server has as many goroutines as before.
 func (w *watchLoad) awaitGoroutinesReleased(ctx context.Context, before serverStats) (serverStats, error) {
 	return w.pollStatsUntil(ctx, func(now, _ serverStats) bool {
 		return now.goroutines <= before.goroutines+20 // keep-alive connections of the measuring client
-	}, "goroutines of the queries still run")
+	}, "query goroutines are still running")
 }
 
 func (w *watchLoad) pollStatsUntil(ctx context.Context, ok func(now, last serverStats) bool, errMsg string) (serverStats, error) {
@@ -233,5 +233,5 @@ func (w *watchLoad) pollStatsUntil(ctx context.Context, ok func(now, last server
 		}
 		last = now
 	}
-	return last, fmt.Errorf("%s after a minute: %d goroutines", errMsg, last.goroutines)
+	return last, fmt.Errorf("%s after one minute: %d goroutines", errMsg, last.goroutines)
 }

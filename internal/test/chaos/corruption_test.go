@@ -120,12 +120,12 @@ func TestCorruptFiles(t *testing.T) {
 		if strings.Contains(log, "panic:") || strings.Contains(log, "\ngoroutine ") {
 			t.Fatalf("%s: a panic\n%s", corruption, log)
 		}
-		if strings.Contains(log, "damaged") {
+		if strings.Contains(log, "corrupt") {
 			detected++
 		} else {
 			harmless++
 		}
-		t.Logf("%s: detected: %t", corruption, strings.Contains(log, "damaged"))
+		t.Logf("%s: detected: %t", corruption, strings.Contains(log, "corrupt"))
 		if err := c.CheckRunning(); err != nil {
 			t.Fatal(err)
 		}

@@ -390,7 +390,7 @@ func TestPrivateKeysStaySecret(t *testing.T) {
 	}
 	v.proc.Kill()
 	log, err := os.ReadFile(filepath.Join(v.proc.Spec.Dir, "agent.log"))
-	if err != nil || !bytes.Contains(log, []byte("certificate signed")) {
+	if err != nil || !bytes.Contains(log, []byte("signed certificate")) {
 		t.Fatalf("the log does not contain the signing, %v", err)
 	}
 	exposed.Write(log)

@@ -28,7 +28,7 @@ func TestKeyring(t *testing.T) {
 	mustContain(t, op.KeyringUse(second, nil), "do not have it")
 	mustContain(t, op.KeyringInstall("c2hvcnQ=", nil), "key size must be 16, 24 or 32 bytes")
 	must(t, op.KeyringInstall(second, &api.WriteOptions{RelayFactor: 1}))
-	mustContain(t, op.KeyringRemove(first, nil), "encrypt with it")
+	mustContain(t, op.KeyringRemove(first, nil), "it is the primary key on these members")
 	must(t, op.KeyringUse(second, nil))
 	must(t, op.KeyringRemove(first, nil))
 	for _, p := range list(nil) {

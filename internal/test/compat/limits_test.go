@@ -15,10 +15,10 @@ func TestBodyOverTheLimit(t *testing.T) {
 	const size = 524288 + 1
 	body := strings.Repeat("x", size)
 	tests := []httpCase{
-		{name: "by its length", header: "", body: body, wantBody: "Request body(524289 bytes) too large, max size: 524288 bytes. See limits.kv_max_value_size in the agent's configuration."},
-		{name: "by its length, closing", header: "Connection: close\r\n", body: body, wantBody: "Request body(524289 bytes) too large, max size: 524288 bytes. See limits.kv_max_value_size in the agent's configuration."},
-		{name: "nothing was sent yet", header: "Content-Length: 99999999999\r\n", wantBody: "Request body(99999999999 bytes) too large, max size: 524288 bytes. See limits.kv_max_value_size in the agent's configuration."},
-		{name: "chunked", header: fmt.Sprintf("Transfer-Encoding: chunked\r\n\r\n%x\r\n%s\r\n0\r\n", size, body), wantBody: "Request body too large, max size: 524288 bytes. See limits.kv_max_value_size in the agent's configuration."},
+		{name: "by its length", header: "", body: body, wantBody: "Request body(524289 bytes) too large, max size: 524288 bytes. See limits.kv_max_value_size in the agent configuration."},
+		{name: "by its length, closing", header: "Connection: close\r\n", body: body, wantBody: "Request body(524289 bytes) too large, max size: 524288 bytes. See limits.kv_max_value_size in the agent configuration."},
+		{name: "nothing was sent yet", header: "Content-Length: 99999999999\r\n", wantBody: "Request body(99999999999 bytes) too large, max size: 524288 bytes. See limits.kv_max_value_size in the agent configuration."},
+		{name: "chunked", header: fmt.Sprintf("Transfer-Encoding: chunked\r\n\r\n%x\r\n%s\r\n0\r\n", size, body), wantBody: "Request body too large, max size: 524288 bytes. See limits.kv_max_value_size in the agent configuration."},
 	}
 	forEachRole(t, func(t *testing.T, v *testAgent) {
 		for _, e := range tests {

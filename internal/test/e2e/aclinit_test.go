@@ -157,7 +157,7 @@ func TestAccessControlIsIntroducedWithoutInterruption(t *testing.T) {
 	before := filepath.Join(c.dir, "before.snap")
 	run("snapshot", "save", before)
 	out := run("acl", "init", "-token-out", filepath.Join(c.dir, "management.token"))
-	if n := strings.Count(out, "has its tokens"); n != 4 {
+	if n := strings.Count(out, "Set the tokens on agent"); n != 4 {
 		t.Errorf("%d agents got their tokens, want 4:\n%s", n, out)
 	}
 	awaitProgress()
@@ -214,7 +214,7 @@ func TestAccessControlIsIntroducedWithoutInterruption(t *testing.T) {
 	}
 	run("snapshot", "restore", "--yes", before)
 	out = run("acl", "init", "-token-out", filepath.Join(c.dir, "management.token"))
-	if n := strings.Count(out, "has its tokens"); n != 4 {
+	if n := strings.Count(out, "Set the tokens on agent"); n != 4 {
 		t.Errorf("after restoring a snapshot, %d agents got their tokens, want 4:\n%s", n, out)
 	}
 }

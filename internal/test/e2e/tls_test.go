@@ -216,7 +216,7 @@ func TestCertificatesAreReplacedUnderWrites(t *testing.T) {
 			}
 		})
 	}
-	loaded := regexp.MustCompile(`loaded a certificate`)
+	loaded := regexp.MustCompile(`loaded certificate`)
 	for i, p := range c.procs {
 		before := len(loaded.FindAllString(p.LogTail(1<<20), -1))
 		serial := c.installCertificate(i)
@@ -242,7 +242,7 @@ func TestCertificatesAreReplacedUnderWrites(t *testing.T) {
 		}
 		wait, cancel = context.WithTimeout(t.Context(), waitTimeout)
 		err = p.Await(wait, 20*time.Millisecond, func(context.Context) bool {
-			return strings.Contains(p.LogTail(1<<20), "the previous certificates stay active")
+			return strings.Contains(p.LogTail(1<<20), "still using the previous certificates")
 		})
 		cancel()
 		if err != nil {

@@ -193,7 +193,7 @@ func TestIntegrationDemo(t *testing.T) {
 	binDir := binaryDir(t)
 	s := openShell(t, "bash", binDir)
 	for _, st := range []step{
-		{"ctl demo\n", "Starting three servers and three clients ...\nThe demo is ready"},
+		{"ctl demo\n", "Starting three servers and three client agents...\nThe demo is ready"},
 		{"ctl demo | head -n 1\n", "The demo is already running. Open the dashboard:"},
 		{"ctl demo ctl kv get config/web/banner\n", "Free delivery this week"},
 		{"pkill -INT -x -f 'ctl demo'\n", ""},

@@ -36,8 +36,8 @@ func run(ctx context.Context, args []string) error {
 	var w workspace
 	defer w.remove()
 	fs := flag.NewFlagSet("bench", flag.ExitOnError)
-	fs.StringVar(&w.binary, "binary", "", "the ctl program to measure (default: built from this module)")
-	fs.StringVar(&w.parent, "dir", "", "parent directory for the agents' data, on a real disk (default: the system's temporary directory)")
+	fs.StringVar(&w.binary, "binary", "", "path to the ctl binary to benchmark (default: build it from this module)")
+	fs.StringVar(&w.parent, "dir", "", "parent directory for agent data; should be on a real disk (default: the system temp directory)")
 	for _, s := range standaloneScenarios {
 		if len(args) > 0 && args[0] == s.name {
 			return s.run(ctx, &w, fs, args[1:])
@@ -73,24 +73,28 @@ func (w *workspace) remove() { _ = os.RemoveAll(w.dir) }
 func runServerScenarios(ctx context.Context, w *workspace, fs *flag.FlagSet, args []string) error {
 	c := bench.DefaultConfig()
 	c.Log = os.Stderr
-	clients := fs.String("clients", "1,16,64,256", "numbers of clients in the scenario kv, separated by commas; health and dns use them if they are fewer than three")
-	fs.DurationVar(&c.Duration, "duration", c.Duration, "duration of one load")
-	fs.IntVar(&c.Trials, "trials", c.Trials, "number of starts and failovers")
+	clients := fs.String("clients", "1,16,64,256", "comma-separated client counts for the kv scenario; also used by health "+
+		"and dns if fewer than three are listed")
+	fs.DurationVar(&c.Duration, "duration", c.Duration, "duration of each load test")
+	fs.IntVar(&c.Trials, "trials", c.Trials, "number of startup and failover trials")
 	fs.IntVar(&c.Keys, "keys", c.Keys, "number of keys in the restart and memory scenarios")
-	fs.IntVar(&c.Watchers, "watchers", c.Watchers, "number of blocking queries at the same time")
-	fs.IntVar(&c.Services, "services", c.Services, "number of services in the scenario register; services has five times as many")
-	fs.DurationVar(&c.StabilityDuration, "calm", c.StabilityDuration, "duration of the scenario calm")
-	fs.Int64Var(&c.StateBytes, "state", c.StateBytes, "size of the state in the scenario snapshots, in bytes")
-	fs.StringVar(&c.Profiles, "profiles", "", "directory for profiles of ctl: processor time in kv, lists, health, dns and register; heap in memory, watchers and services; not with -peers")
-	peerList := fs.String("peers", "", "other programs to compare with, separated by spaces: 'consul=PROGRAM etcd=PROGRAM'; any other name is a version of ctl")
-	rounds := fs.Int("rounds", 3, "number of times that each program runs a scenario, with -peers")
-	jsonFile := fs.String("json", "", "also write the measurements to this file, as JSON")
+	fs.IntVar(&c.Watchers, "watchers", c.Watchers, "number of concurrent blocking queries")
+	fs.IntVar(&c.Services, "services", c.Services, "number of services in the register scenario; the services scenario uses "+
+		"five times as many")
+	fs.DurationVar(&c.StabilityDuration, "calm", c.StabilityDuration, "duration of the calm scenario")
+	fs.Int64Var(&c.StateBytes, "state", c.StateBytes, "state size in bytes for the snapshots scenario")
+	fs.StringVar(&c.Profiles, "profiles", "", "directory to write ctl profiles to (CPU for kv, lists, health, dns and "+
+		"register; heap for memory, watchers and services); cannot be used with -peers")
+	peerList := fs.String("peers", "", "space-separated binaries to compare against, such as 'consul=PATH etcd=PATH'; any "+
+		"other name is treated as a ctl build")
+	rounds := fs.Int("rounds", 3, "number of times to run each scenario per binary when using -peers")
+	jsonFile := fs.String("json", "", "also write the results to this file as JSON")
 	fs.Usage = func() {
 		fmt.Fprintln(fs.Output(), "usage: bench [flags] [scenario...]\n\nscenarios:")
 		for _, s := range bench.Scenarios() {
 			fmt.Fprintf(fs.Output(), "  %-11s %s\n", s.Name, s.Description)
 		}
-		fmt.Fprintln(fs.Output(), "\nscenarios that run alone, with their own flags (bench SCENARIO -h):")
+		fmt.Fprintln(fs.Output(), "\nstandalone scenarios (run bench SCENARIO -h to see their flags):")
 		for _, s := range standaloneScenarios {
 			fmt.Fprintf(fs.Output(), "  %-11s %s\n", s.name, s.description)
 		}
@@ -119,14 +123,14 @@ func runServerScenarios(ctx context.Context, w *workspace, fs *flag.FlagSet, arg
 		return fmt.Errorf("-peers: %w", err)
 	}
 	if *rounds < 1 || c.Trials < 1 || c.Duration <= 0 {
-		return errors.New("-rounds, -trials and -duration must be above 0")
+		return errors.New("-rounds, -trials and -duration must be greater than 0")
 	}
 	if err := writeJSON(*jsonFile, nil); err != nil { // fail before the measurements
 		return fmt.Errorf("-json: %w", err)
 	}
 	if c.Profiles != "" {
 		if len(peers) > 0 {
-			return errors.New("-profiles slows ctl down, and so excludes -peers: measure twice")
+			return errors.New("-profiles and -peers are mutually exclusive because profiling slows ctl down; run them separately")
 		}
 		if err := os.MkdirAll(c.Profiles, 0o755); err != nil {
 			return fmt.Errorf("-profiles: %w", err)
@@ -177,10 +181,10 @@ func selectScenarios(names []string) ([]bench.Scenario, error) {
 	for _, name := range names {
 		i := slices.IndexFunc(all, func(s bench.Scenario) bool { return s.Name == name })
 		if slices.ContainsFunc(standaloneScenarios, func(s standalone) bool { return s.name == name }) {
-			return nil, fmt.Errorf("the scenario %s runs alone, and its name must be the first argument", name)
+			return nil, fmt.Errorf("%s is a standalone scenario and must be the first argument", name)
 		}
 		if i < 0 {
-			return nil, fmt.Errorf("unknown scenario %q; -h lists the scenarios", name)
+			return nil, fmt.Errorf("unknown scenario %q; use -h to list the scenarios", name)
 		}
 		out = append(out, all[i])
 	}
@@ -192,7 +196,7 @@ func parseClientCounts(list string) ([]int, error) {
 	for field := range strings.SplitSeq(list, ",") {
 		n, err := strconv.Atoi(strings.TrimSpace(field))
 		if err != nil || n < 1 {
-			return nil, fmt.Errorf("-clients %q is not a list of positive numbers, such as 1,16,64", list)
+			return nil, fmt.Errorf("invalid -clients value %q: expected a list of positive numbers, such as 1,16,64", list)
 		}
 		out = append(out, n)
 	}

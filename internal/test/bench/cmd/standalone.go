@@ -23,8 +23,8 @@ type standalone struct {
 }
 
 var standaloneScenarios = append([]standalone{
-	{"mesh", "time from a changed instance to the configuration of its downstream proxies", runMesh},
-	{"fleet", "what thousands of agents cost three servers, idle and after servers were killed", runFleet},
+	{"mesh", "time for a service instance change to reach downstream proxies", runMesh},
+	{"fleet", "load on three servers from thousands of agents, when idle and after server crashes", runFleet},
 }, linuxScenarios...)
 
 // parseFlags parses arguments that must all be flags.
@@ -33,7 +33,7 @@ func parseFlags(fs *flag.FlagSet, args []string) error {
 		return err
 	}
 	if fs.NArg() > 0 {
-		return fmt.Errorf("unexpected argument %q: this scenario runs alone", fs.Arg(0))
+		return fmt.Errorf("unexpected argument %q: this scenario cannot be combined with others", fs.Arg(0))
 	}
 	return nil
 }
@@ -42,15 +42,16 @@ func runMesh(ctx context.Context, w *workspace, fs *flag.FlagSet, args []string)
 	c := mesh.Config{Out: os.Stdout}
 	fs.IntVar(&c.Services, "services", 5000, "number of services with 3 instances each")
 	fs.IntVar(&c.Proxies, "proxies", 100, "number of proxies")
-	fs.BoolVar(&c.Tokens, "tokens", false, "give each proxy a token of its own, so that the agent shares no queries among them")
-	fs.IntVar(&c.Changes, "changes", 1000, "number of changed instances in each part")
-	fs.DurationVar(&c.Rest, "rest", 5*time.Second, "time before memory is measured")
-	fs.DurationVar(&c.Limit, "limit", 200*time.Millisecond, "longest permitted time until a proxy knows a change")
+	fs.BoolVar(&c.Tokens, "tokens", false, "use a separate token for each proxy, so that the agent cannot share queries between proxies")
+	fs.IntVar(&c.Changes, "changes", 1000, "number of instance changes in each phase")
+	fs.DurationVar(&c.Rest, "rest", 5*time.Second, "time to wait before measuring memory")
+	fs.DurationVar(&c.Limit, "limit", 200*time.Millisecond, "maximum time allowed for a change to reach a proxy")
 	if err := parseFlags(fs, args); err != nil {
 		return err
 	}
 	if c.Services < 10 || c.Proxies < 1 || c.Changes < 1 || c.Changes > min(c.Services, 10000) {
-		return errors.New("there must be at least 10 services, 1 proxy and 1 change, and at most as many changes as services, or 10,000")
+		return errors.New("-services must be at least 10, -proxies at least 1, and -changes between 1 and the number of " +
+			"services (at most 10,000)")
 	}
 	var err error
 	if c.Binary, c.Dir, err = w.prepare(ctx); err != nil {
@@ -61,17 +62,17 @@ func runMesh(ctx context.Context, w *workspace, fs *flag.FlagSet, args []string)
 
 func runFleet(ctx context.Context, w *workspace, fs *flag.FlagSet, args []string) error {
 	c := fleet.Config{Out: os.Stdout}
-	agents := fs.String("agents", "100,1000,5000", "numbers of client agents to measure, in ascending order: the cluster grows")
-	fs.IntVar(&c.Watches, "watches", 3, "number of services that each agent watches, besides its own and one that all watch")
-	fs.BoolVar(&c.Processes, "processes", false, "start the agents as processes of ctl, to compare; a machine carries about 100")
-	fs.DurationVar(&c.Duration, "duration", time.Minute, "length of the measurement without changes")
+	agents := fs.String("agents", "100,1000,5000", "comma-separated client agent counts to grow the cluster to, in ascending order")
+	fs.IntVar(&c.Watches, "watches", 3, "number of services each agent watches, in addition to its own and one shared service")
+	fs.BoolVar(&c.Processes, "processes", false, "run the agents as real ctl processes for comparison; a host can run about 100")
+	fs.DurationVar(&c.Duration, "duration", time.Minute, "duration of the idle measurement")
 	if err := parseFlags(fs, args); err != nil {
 		return err
 	}
 	for text := range strings.SplitSeq(*agents, ",") {
 		n, err := strconv.Atoi(text)
 		if err != nil || n < 1 || len(c.Agents) > 0 && n <= c.Agents[len(c.Agents)-1] {
-			return fmt.Errorf("-agents %q: must be numbers above 0 in ascending order, such as 100,1000", *agents)
+			return fmt.Errorf("invalid -agents value %q: expected positive numbers in ascending order, such as 100,1000", *agents)
 		}
 		c.Agents = append(c.Agents, n)
 	}

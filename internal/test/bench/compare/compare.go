@@ -30,10 +30,10 @@ func ParsePeers(list string) ([]Target, error) {
 	for word := range strings.FieldsSeq(list) {
 		name, path, _ := strings.Cut(word, "=")
 		if name == "" || path == "" || strings.Contains(path, "=") {
-			return nil, fmt.Errorf("%q is not NAME=PROGRAM: separate them by spaces, as in 'consul=/usr/bin/consul etcd=etcd'", word)
+			return nil, fmt.Errorf("invalid peer %q: expected space-separated NAME=PATH pairs, such as 'consul=/usr/bin/consul etcd=etcd'", word)
 		}
 		if name == "ctl" || slices.ContainsFunc(peers, func(p Target) bool { return p.Name == name }) {
-			return nil, fmt.Errorf("%s: the name %s is in use; choose another, such as %[2]s2", word, name)
+			return nil, fmt.Errorf("%s: name %s is already in use; choose another, such as %[2]s2", word, name)
 		}
 		path, err := exec.LookPath(path)
 		if err != nil {

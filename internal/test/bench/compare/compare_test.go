@@ -28,10 +28,10 @@ func TestParsePeers(t *testing.T) {
 		{name: "the name decides the kind", list: "Consul1.16=P etcd=P before=P", want: []Target{
 			{"Consul1.16", name, bench.Consul}, {"etcd", name, bench.Etcd}, {"before", name, bench.Ctl},
 		}},
-		{name: "a program without a name", list: "P", wantErr: "is not NAME=PROGRAM"},
-		{name: "commas", list: "a=P,b=P", wantErr: "separate them by spaces"},
-		{name: "a name twice", list: "etcd=P etcd=P", wantErr: "the name etcd is in use"},
-		{name: "the name of the first column", list: "ctl=P", wantErr: "the name ctl is in use"},
+		{name: "a program without a name", list: "P", wantErr: "NAME=PATH pairs"},
+		{name: "commas", list: "a=P,b=P", wantErr: "expected space-separated"},
+		{name: "a name twice", list: "etcd=P etcd=P", wantErr: "name etcd is already in use"},
+		{name: "the name of the first column", list: "ctl=P", wantErr: "name ctl is already in use"},
 		{name: "a program that does not exist", list: "etcd=/no/etcd", wantErr: "etcd=/no/etcd"},
 	}
 	for _, tt := range tests {
@@ -104,7 +104,7 @@ memory
 ` + legend + `
 etcd, put, c=64: 2 errors, such as: timeout
 
-ctl, get, c=1: no operation ended in time: raise -duration
+ctl, get, c=1: no operations completed in time; increase -duration
 `
 	if got := out.String(); got != want {
 		t.Errorf("got:\n%s\nwant:\n%s", got, want)

@@ -47,8 +47,8 @@ func comparableMetrics(m bench.Measurement) []metric {
 }
 
 const legend = `
-Values are medians of the rounds. More is better for ops/s, less for all other units. c is the number of clients, µs CPU the
-processor time of all servers and agents for one operation. "-" marks a case that a program does not have or has not finished.
+Values are medians across rounds. Higher is better for ops/s; lower is better for all other units. c is the number of clients.
+µs CPU is the CPU time per operation, summed over all servers and agents. "-" means that the case is unsupported or did not finish.
 `
 
 // row identifies a line of the table.

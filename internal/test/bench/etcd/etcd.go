@@ -115,7 +115,7 @@ func (c *Conn) Try(request []byte) (problem string, closed bool) {
 		return err.Error(), true
 	}
 	if request[0] == methodRange && varintField(c.response, fieldCount) == 0 {
-		return "no key was found", false
+		return "key not found", false
 	}
 	return "", false
 }
@@ -143,7 +143,7 @@ func (c *Conn) Watch(key string, n int) (events func() ([]time.Time, error), err
 			return err
 		}
 		if findField(c.response, want) == nil {
-			return fmt.Errorf("watch %s: the response %q lacks field %d", key, c.response, want)
+			return fmt.Errorf("watch %s: response %q is missing field %d", key, c.response, want)
 		}
 		return nil
 	}

@@ -84,7 +84,7 @@ func (c countingDispatcher) Forward(ctx context.Context, w httpapi.Placement, dc
 // forwardedRoutes returns the routes that the agents use. A client agent forwards all of them.
 func forwardedRoutes() []httpapi.Route {
 	never := func(context.Context, *httpapi.Request) (*httpapi.Response, error) {
-		return nil, errors.New("a client agent does not answer this request itself")
+		return nil, errors.New("client agents do not serve this request locally")
 	}
 	var list []httpapi.Route
 	for _, path := range []string{

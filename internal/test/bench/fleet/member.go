@@ -50,7 +50,7 @@ func (m *member) join(ctx context.Context, n *network, template gossip.Member, t
 	c.Delegate, c.Alive = m, m
 	var err error
 	if m.list, err = memberlist.Create(c); err != nil {
-		return fmt.Errorf("start gossip of %s: %w", m.name, err)
+		return fmt.Errorf("start gossip for %s: %w", m.name, err)
 	}
 	if err := m.pushPull(ctx, servers[rand.IntN(len(servers))]); err != nil {
 		return err
@@ -64,7 +64,7 @@ func (m *member) broadcastAlive(servers []string, copies int) error {
 	for range copies {
 		for _, s := range servers {
 			if _, err := m.endpoint.WriteTo(m.message, s); err != nil {
-				return fmt.Errorf("%s announces itself: %w", m.name, err)
+				return fmt.Errorf("broadcast alive message for %s: %w", m.name, err)
 			}
 		}
 	}
@@ -80,7 +80,7 @@ func (m *member) pushPull(ctx context.Context, addr string) error {
 			return nil
 		}
 		if !backoff.Sleep(ctx, retry.Next()) {
-			return fmt.Errorf("%s joins %s: %w", m.name, addr, err)
+			return fmt.Errorf("%s failed to join %s: %w", m.name, addr, err)
 		}
 	}
 }

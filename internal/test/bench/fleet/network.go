@@ -70,7 +70,7 @@ func openNetwork() (*network, error) {
 	}
 	n := &network{udp: ipv4.NewPacketConn(pc), tcp: ln, port: uint16(port), agents: map[netip.Addr]*endpoint{}}
 	if err := errors.Join(n.udp.SetControlMessage(ipv4.FlagDst, true), pc.SetReadBuffer(8<<20)); err != nil {
-		return nil, errors.Join(fmt.Errorf("receive packets with the address that they were sent to: %w", err), pc.Close(), ln.Close())
+		return nil, errors.Join(fmt.Errorf("enable destination addresses on received packets: %w", err), pc.Close(), ln.Close())
 	}
 	n.work.Go(n.receiveLoop)
 	n.work.Go(n.acceptLoop)

@@ -19,8 +19,8 @@ func (f *fleet) runProcesses(ctx context.Context) error {
 		}
 	}()
 	n := f.Agents[len(f.Agents)-1]
-	fmt.Fprintf(f.Out, "%d servers, %d agents as processes\n", servers, n)
-	err := f.measurePhase("the agents start", func() error {
+	fmt.Fprintf(f.Out, "%d servers, %d agent processes\n", servers, n)
+	err := f.measurePhase("agent startup", func() error {
 		for i, addr := range f.alloc.Loopback(n) {
 			name := fmt.Sprintf("agent-%05d", i)
 			p, err := agentproc.Start(agentproc.Spec{
@@ -59,7 +59,7 @@ func (f *fleet) runProcesses(ctx context.Context) error {
 			return ctx.Err()
 		}
 		after, resident := used()
-		fmt.Fprintf(f.Out, "  each agent: %.2f %% of a core, %d MiB\n",
+		fmt.Fprintf(f.Out, "  per agent: %.2f%% of a core, %d MiB\n",
 			100*(after-before).Seconds()/f.Duration.Seconds()/float64(n), resident>>20/int64(n))
 		return nil
 	})

@@ -56,7 +56,7 @@ const (
 	// waitTimeout bounds each wait, even on a busy host.
 	waitTimeout = 15 * time.Minute
 
-	atRest = "at rest"
+	atRest = "idle"
 )
 
 // fleet is a running cluster. It implements routing.Source for all agents, because n lists of n members would be too
@@ -124,20 +124,20 @@ func Run(ctx context.Context, c Config) error {
 	}()
 	for _, n := range c.Agents {
 		fmt.Fprintf(c.Out, "%d servers, %d agents with %d watches each\n", servers, n, c.Watches+2)
-		if err := f.measurePhase("the agents start", func() error { return f.startAgents(ctx, n, &running) }); err != nil {
+		if err := f.measurePhase("agent startup", func() error { return f.startAgents(ctx, n, &running) }); err != nil {
 			return err
 		}
-		if err := f.measurePhase("20 exchanges of all members", func() error { return f.runPushPulls(ctx, 20) }); err != nil {
+		if err := f.measurePhase("20 full gossip syncs (push/pull)", func() error { return f.runPushPulls(ctx, 20) }); err != nil {
 			return err
 		}
 		if err := f.measurePhase(atRest, func() error { backoff.Sleep(ctx, c.Duration); return ctx.Err() }); err != nil {
 			return err
 		}
 	}
-	if err := f.measurePhase("one change for all", func() error { return f.changeAndAwaitAgents(ctx) }); err != nil {
+	if err := f.measurePhase("one change watched by all agents", func() error { return f.changeAndAwaitAgents(ctx) }); err != nil {
 		return err
 	}
-	err = f.measurePhase("the leader is killed and started again", func() error {
+	err = f.measurePhase("leader killed and restarted", func() error {
 		leader, err := f.awaitLeader(ctx)
 		if err == nil {
 			err = f.restartServers(leader)
@@ -148,10 +148,10 @@ func Run(ctx context.Context, c Config) error {
 		return err
 	}
 	if len(f.agents) > maxReconnecting {
-		fmt.Fprintf(c.Out, "the loss of all servers is not measured with more than %d agents\n", maxReconnecting)
+		fmt.Fprintf(c.Out, "skipping the full outage test with more than %d agents\n", maxReconnecting)
 		return nil
 	}
-	return f.measurePhase("all servers are killed and started again", func() error {
+	return f.measurePhase("all servers killed and restarted", func() error {
 		if err := errors.Join(f.restartServers(f.procs...), f.changeAndAwaitAgents(ctx)); err != nil {
 			return err
 		}
@@ -300,7 +300,7 @@ func (f *fleet) startAgents(ctx context.Context, n int, running *sync.WaitGroup)
 	if err := group.Wait(); err != nil {
 		return err
 	}
-	return f.awaitAllAgents(ctx, "the catalog has the services of all agents", func(a *agent) bool { return len(a.state.Pending()) == 0 })
+	return f.awaitAllAgents(ctx, "services synced to the catalog", func(a *agent) bool { return len(a.state.Pending()) == 0 })
 }
 
 // awaitAllAgents waits until done is true for all agents, and prints when it was for half and for 99 % of them.
@@ -324,7 +324,7 @@ func (f *fleet) awaitAllAgents(ctx context.Context, what string, done func(*agen
 			return nil
 		}
 		if !backoff.Sleep(ctx, 10*time.Millisecond) {
-			return fmt.Errorf("%s: missing for %d agents: %w", what, len(left), ctx.Err())
+			return fmt.Errorf("%s: still waiting for %d agents: %w", what, len(left), ctx.Err())
 		}
 	}
 }
@@ -339,8 +339,8 @@ func (f *fleet) changeAndAwaitAgents(ctx context.Context) error {
 		}
 		index, err = f.changeAnnouncedService(ctx)
 	}
-	fmt.Fprintf(f.Out, "  a write succeeds after %.2f s\n", time.Since(began).Seconds())
-	return f.awaitAllAgents(ctx, "all agents know it", func(a *agent) bool { return a.announcedIndex.Load() >= index })
+	fmt.Fprintf(f.Out, "  write succeeded after %.2f s\n", time.Since(began).Seconds())
+	return f.awaitAllAgents(ctx, "agents received the change", func(a *agent) bool { return a.announcedIndex.Load() >= index })
 }
 
 // changeAnnouncedService changes the service that all agents watch, and returns the index of the change.
@@ -355,7 +355,7 @@ func (f *fleet) changeAnnouncedService(ctx context.Context) (uint64, error) {
 		return 0, err
 	}
 	if len(rows) != 1 {
-		return 0, fmt.Errorf("the service %s has %d instances", announcedService, len(rows))
+		return 0, fmt.Errorf("service %s has %d instances", announcedService, len(rows))
 	}
 	return rows[0].Service.ModifyIndex, nil
 }
@@ -386,7 +386,7 @@ func (f *fleet) measurePhase(name string, do func() error) error {
 			cpu[i] = 0
 		}
 		used := (u.CPU - cpu[i]).Seconds()
-		fmt.Fprintf(f.Out, "  %s: %.1f s CPU (%.1f %% of a core), %d MiB, %d descriptors\n", p.Spec.Name, used, 100*used/took, u.RSS>>20, p.OpenFiles())
+		fmt.Fprintf(f.Out, "  %s: %.1f s CPU (%.1f%% of a core), %d MiB, %d file descriptors\n", p.Spec.Name, used, 100*used/took, u.RSS>>20, p.OpenFiles())
 	}
 	if f.Processes {
 		return nil
@@ -400,8 +400,8 @@ func (f *fleet) measurePhase(name string, do func() error) error {
 
 // printLoad prints the load of a server.
 func (f *fleet) printLoad(how string, l serverLoad) {
-	fmt.Fprintf(f.Out, "  %s for each server per second: gossip %.1f packets %.1f KiB, exchanges of members %.1f KiB, %.2f new connections, "+
-		"requests for anti-entropy %.1f, coordinates %.1f, watches %.1f, together %.1f KiB\n", how, l.packets, l.packetBytes/1024, l.pushPullBytes/1024,
+	fmt.Fprintf(f.Out, "  %s per server per second: gossip %.1f packets (%.1f KiB), push/pull %.1f KiB, %.2f new connections; "+
+		"requests: anti-entropy %.1f, coordinates %.1f, watches %.1f (%.1f KiB total)\n", how, l.packets, l.packetBytes/1024, l.pushPullBytes/1024,
 		l.connections, l.sync, l.coordinates, l.watches, l.requestBytes/1024)
 }
 

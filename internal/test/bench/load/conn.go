@@ -94,10 +94,10 @@ func (c *Conn) readResponse() (status int, body []byte, err error) {
 		return 0, nil, err
 	}
 	if len(line) < 12 || !bytes.HasPrefix(line, []byte("HTTP/1.")) {
-		return 0, nil, fmt.Errorf("status line %q", line)
+		return 0, nil, fmt.Errorf("invalid status line %q", line)
 	}
 	if status, err = strconv.Atoi(string(line[9:12])); err != nil {
-		return 0, nil, fmt.Errorf("status line %q", line)
+		return 0, nil, fmt.Errorf("invalid status line %q", line)
 	}
 	length, chunked, err := c.readHeaders()
 	if err != nil {
@@ -110,7 +110,7 @@ func (c *Conn) readResponse() (status int, body []byte, err error) {
 	case length > 0:
 		err = c.readBodyBytes(length)
 	case length < 0 && status != 204 && status != 304:
-		return 0, nil, errors.New("answer has neither a length nor chunks")
+		return 0, nil, errors.New("response has no Content-Length and is not chunked")
 	}
 	return status, c.body, err
 }
@@ -139,7 +139,7 @@ func (c *Conn) readHeaders() (length int, chunked bool, err error) {
 		switch {
 		case equalFold(name, "content-length"):
 			if length, err = strconv.Atoi(string(value)); err != nil || length < 0 {
-				return 0, false, fmt.Errorf("header %q", line)
+				return 0, false, fmt.Errorf("invalid header %q", line)
 			}
 		case equalFold(name, "transfer-encoding"):
 			chunked = equalFold(value, "chunked")
@@ -174,7 +174,7 @@ func (c *Conn) readChunkedBody() error {
 		size, _, _ := bytes.Cut(line, []byte(";"))
 		n, err := strconv.ParseUint(string(size), 16, 31)
 		if err != nil {
-			return fmt.Errorf("chunk size %q", line)
+			return fmt.Errorf("invalid chunk size %q", line)
 		}
 		if n > 0 {
 			if err := c.readBodyBytes(int(n)); err != nil {
@@ -185,7 +185,7 @@ func (c *Conn) readChunkedBody() error {
 			return err
 		}
 		if len(line) != 0 {
-			return fmt.Errorf("chunk ends with %q", line)
+			return fmt.Errorf("unexpected data after chunk: %q", line)
 		}
 		if n == 0 {
 			return nil

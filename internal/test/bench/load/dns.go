@@ -58,16 +58,16 @@ func (d *dnsSession) Try(request []byte) (problem string, closed bool) {
 func (d *dnsSession) checkAnswer(m []byte) string {
 	const response, truncated, rcode = 0x8000, 0x0200, 0x000f
 	if len(m) < 12 {
-		return fmt.Sprintf("an answer of %d bytes", len(m))
+		return fmt.Sprintf("response too short (%d bytes)", len(m))
 	}
 	flags := binary.BigEndian.Uint16(m[2:])
 	switch got := binary.BigEndian.Uint16(m[6:]); {
 	case binary.BigEndian.Uint16(m) != d.id || flags&response == 0:
-		return "an answer to another question"
+		return "response does not match the query"
 	case flags&rcode != 0:
 		return fmt.Sprintf("response code %d", flags&rcode)
 	case flags&truncated != 0:
-		return "a truncated answer"
+		return "truncated response"
 	case got != d.answers:
 		return fmt.Sprintf("%d records, want %d", got, d.answers)
 	}

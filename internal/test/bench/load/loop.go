@@ -245,7 +245,7 @@ func RunCounted(ctx context.Context, dial Dialer, address string, clients, n int
 					out.errors, out.problem = out.errors+1, problem
 				}
 				if closed {
-					out.err = fmt.Errorf("request %d: the connection ended: %s", k, problem)
+					out.err = fmt.Errorf("request %d: connection closed: %s", k, problem)
 					return
 				}
 			}

@@ -107,7 +107,7 @@ func Run(ctx context.Context, c Config) error {
 	if err := m.registerServices(ctx); err != nil {
 		return err
 	}
-	fmt.Fprintf(c.Out, "%d services with %d instances each, %d proxies at one server\n", c.Services, instances, c.Proxies)
+	fmt.Fprintf(c.Out, "%d services with %d instances each, %d proxies on a single server\n", c.Services, instances, c.Proxies)
 	m.printMemory(ctx, "without proxies")
 	if err := m.measureChanges(ctx, "without proxies", rate); err != nil {
 		return err
@@ -123,7 +123,7 @@ func Run(ctx context.Context, c Config) error {
 	after, _ := agent.Usage()
 	fmt.Fprintf(c.Out, "all proxies configured after %.1f s, %.1f s CPU\n", time.Since(began).Seconds(), (after.CPU - before.CPU).Seconds())
 	m.printMemory(ctx, "with proxies")
-	return errors.Join(m.measureChanges(ctx, "one change after the other", 0), m.measureChanges(ctx, strconv.Itoa(rate)+" changes a second", rate))
+	return errors.Join(m.measureChanges(ctx, "sequential changes", 0), m.measureChanges(ctx, strconv.Itoa(rate)+" changes per second", rate))
 }
 
 // printMemory prints the agent's resident memory.
@@ -220,7 +220,7 @@ func (m *mesh) connectProxies(ctx context.Context, running *sync.WaitGroup) erro
 	for _, p := range m.proxies {
 		select {
 		case <-timeout:
-			return fmt.Errorf("the proxy %s has no complete configuration after %v", p.id, waitTimeout)
+			return fmt.Errorf("proxy %s is not fully configured after %v", p.id, waitTimeout)
 		case <-p.ready:
 		case err := <-failed:
 			return err
@@ -262,22 +262,22 @@ func (m *mesh) measureChanges(ctx context.Context, name string, rate int) error 
 	}
 	took := time.Since(began)
 	after, _ := m.agent.Usage()
-	fmt.Fprintf(m.Out, "%s: %.0f a second, %.1f ms CPU for each", name, float64(len(all))/took.Seconds(), (after.CPU-before.CPU).Seconds()*1000/float64(len(all)))
+	fmt.Fprintf(m.Out, "%s: %.0f/s, %.1f ms CPU per change", name, float64(len(all))/took.Seconds(), (after.CPU-before.CPU).Seconds()*1000/float64(len(all)))
 	var late error
 	if len(times) > 0 {
 		slices.Sort(times)
 		median, p99, last := times[len(times)/2], times[len(times)*99/100], times[len(times)-1]
-		fmt.Fprintf(m.Out, "; known to %d proxies after %v (median), %v (99 %%), %v (last)",
+		fmt.Fprintf(m.Out, "; %d proxy updates delivered in %v (p50), %v (p99), %v (max)",
 			len(times), median.Round(100*time.Microsecond), p99.Round(100*time.Microsecond), last.Round(100*time.Microsecond))
 		if m.Limit > 0 && last > m.Limit {
-			late = fmt.Errorf("%s: a proxy knew a change only after %v; the limit is %v", name, last, m.Limit)
+			late = fmt.Errorf("%s: a change took %v to reach a proxy; the limit is %v", name, last, m.Limit)
 		}
 	}
 	fmt.Fprintln(m.Out)
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if m.unexpected != "" {
-		return fmt.Errorf("a proxy received something that it does not need: %s", m.unexpected)
+		return fmt.Errorf("a proxy received an unnecessary update: %s", m.unexpected)
 	}
 	return late
 }
@@ -318,7 +318,7 @@ func (m *mesh) recordUpdate(p *proxy, what string, ports []int) {
 		}
 		return
 	}
-	m.unexpected = fmt.Sprintf("%s: %s with the ports %v", p.id, what, ports)
+	m.unexpected = fmt.Sprintf("%s: %s with ports %v", p.id, what, ports)
 }
 
 // awaitDelivery waits until all proxies have received the change.
@@ -331,7 +331,7 @@ func (x *pendingChange) awaitDelivery(ctx context.Context) error {
 	case <-ctx.Done():
 		return ctx.Err()
 	case <-timer.C:
-		return fmt.Errorf("a change has not reached all proxies that need it after %v", waitTimeout)
+		return fmt.Errorf("a change did not reach all affected proxies within %v", waitTimeout)
 	}
 }
 

@@ -80,7 +80,7 @@ func (o *Config) Run(ctx context.Context) error {
 	if allowed, err := maxIdleConns(); err != nil {
 		return err
 	} else if o.Idle > allowed {
-		fmt.Printf("the limit of open files (ulimit -n) allows %d idle connections, not %d\n", allowed, o.Idle)
+		fmt.Printf("the open file limit (ulimit -n) allows only %d of the %d idle connections\n", allowed, o.Idle)
 		o.Idle = allowed
 	}
 	fmt.Println("kind     MiB/s  CPU ms/GiB  connections/s  CPU µs/connection  KiB/idle connection (client, server)")
@@ -119,13 +119,13 @@ func checkGoals(builtIn, haproxy []result) error {
 	var missed []error
 	compare := func(unit string, of func(result) float64) {
 		if got, want := median(builtIn, of), median(haproxy, of); len(builtIn) > 0 && got < want {
-			missed = append(missed, fmt.Errorf("the built-in proxy has %.0f %s, HAProxy %.0f", got, unit, want))
+			missed = append(missed, fmt.Errorf("the built-in proxy reached %.0f %s, but HAProxy reached %.0f", got, unit, want))
 		}
 	}
 	compare("MiB/s", func(r result) float64 { return r.streams })
 	compare("connections/s", func(r result) float64 { return r.connections })
 	if got := median(builtIn, func(r result) float64 { return r.memory }); got > maxMemory {
-		missed = append(missed, fmt.Errorf("the built-in proxy needs %.1f KiB for an idle connection, the goal is %d", got, maxMemory))
+		missed = append(missed, fmt.Errorf("the built-in proxy uses %.1f KiB per idle connection; the goal is %d", got, maxMemory))
 	}
 	return errors.Join(missed...)
 }
@@ -138,7 +138,7 @@ const spareConns = 500
 func maxIdleConns() (int, error) {
 	var files syscall.Rlimit
 	if err := syscall.Getrlimit(syscall.RLIMIT_NOFILE, &files); err != nil {
-		return 0, fmt.Errorf("read the limit of open files: %w", err)
+		return 0, fmt.Errorf("read the open file limit: %w", err)
 	}
 	const others = 200
 	return int(min(files.Cur, 1<<30)-others)/2 - spareConns, nil
@@ -177,7 +177,7 @@ func (o *Config) measureProxyKind(kind string) (result, error) {
 	for _, port := range []int{clientPort, meshPort} {
 		l, err := net.Listen("tcp", o.addrForPort(port))
 		if err != nil {
-			return result{}, fmt.Errorf("a proxy needs this port: %w%s", err, netutil.DescribePortOwner("tcp", o.addrForPort(port)))
+			return result{}, fmt.Errorf("proxy port is unavailable: %w%s", err, netutil.DescribePortOwner("tcp", o.addrForPort(port)))
 		}
 		_ = l.Close()
 	}
@@ -369,7 +369,7 @@ func (p proxyPair) stop() {
 func (p proxyPair) checkRunning() error {
 	for _, c := range p {
 		if !c.Running() {
-			return fmt.Errorf("the proxy of the %s has ended: %w\n%s", c.Spec.Name, c.Err(), c.LogTail(2000))
+			return fmt.Errorf("the %s proxy exited: %w\n%s", c.Spec.Name, c.Err(), c.LogTail(2000))
 		}
 	}
 	return nil

@@ -22,7 +22,7 @@ func TestExitedProxyIsReported(t *testing.T) {
 	}
 	o := &Config{Host: "127.0.0.9"} // no bench uses it
 	err = o.awaitProxies(proxyPair{p})
-	if want := "the proxy of the client has ended: exit status 3"; err == nil || !strings.Contains(err.Error(), want) {
+	if want := "the client proxy exited: exit status 3"; err == nil || !strings.Contains(err.Error(), want) {
 		t.Errorf("await returned %v, want %s", err, want)
 	}
 }
@@ -37,9 +37,9 @@ func TestCheckGoals(t *testing.T) {
 	}{
 		{"one slow round", []result{{100, 10, 32}, {1, 1, 99}, {200, 20, 20}}, haproxy, "<nil>"},
 		{"only HAProxy", nil, haproxy, "<nil>"},
-		{"slower streams", []result{{99, 10, 24}}, haproxy, "the built-in proxy has 99 MiB/s, HAProxy 100"},
-		{"fewer connections", []result{{100, 9, 24}}, haproxy, "the built-in proxy has 9 connections/s, HAProxy 10"},
-		{"too much memory", []result{{1, 1, 33}}, nil, "the built-in proxy needs 33.0 KiB for an idle connection, the goal is 32"},
+		{"slower streams", []result{{99, 10, 24}}, haproxy, "the built-in proxy reached 99 MiB/s, but HAProxy reached 100"},
+		{"fewer connections", []result{{100, 9, 24}}, haproxy, "the built-in proxy reached 9 connections/s, but HAProxy reached 10"},
+		{"too much memory", []result{{1, 1, 33}}, nil, "the built-in proxy uses 33.0 KiB per idle connection; the goal is 32"},
 	} {
 		if got := fmt.Sprint(checkGoals(c.builtIn, c.haproxy)); got != c.want {
 			t.Errorf("%s: got %s, want %s", c.name, got, c.want)

@@ -100,7 +100,7 @@ func ParseSteps(list string) ([]Step, error) {
 	for name := range strings.SplitSeq(list, ",") {
 		i := slices.Index(StepNames(), name)
 		if i < 0 {
-			return nil, fmt.Errorf("there is no measurement %q; there are %s", name, strings.Join(StepNames(), ", "))
+			return nil, fmt.Errorf("unknown measurement %q; must be one of %s", name, strings.Join(StepNames(), ", "))
 		}
 		steps = append(steps, allSteps[i])
 	}

@@ -90,7 +90,7 @@ func (b *bench) startLoadedDashboard() (*dash, error) {
 	}
 	if !d.AwaitText("svc-00000", waitTimeout) {
 		defer d.close()
-		return nil, fmt.Errorf("the services do not show: %q", outputTail(d.Output()))
+		return nil, fmt.Errorf("services did not appear: %q", outputTail(d.Output()))
 	}
 	d.awaitIdle(300 * time.Millisecond)
 	return d, nil
@@ -124,11 +124,11 @@ func (b *bench) measureStartup(context.Context) error {
 		rowCPU, rowLate = append(rowCPU, row.CPU), append(rowLate, row.Waited)
 	}
 	printRow("start to first frame", formatPercentiles(frames), "p95 50 ms")
-	printRow("  CPU taken", formatPercentiles(frameCPU), "")
-	printRow("  waited for a CPU", formatPercentiles(frameLate), "")
-	printRow("start to rows", formatPercentiles(rows), "p95 100 ms")
-	printRow("  CPU taken", formatPercentiles(rowCPU), "")
-	printRow("  waited for a CPU", formatPercentiles(rowLate), "")
+	printRow("  CPU time", formatPercentiles(frameCPU), "")
+	printRow("  CPU wait", formatPercentiles(frameLate), "")
+	printRow("start to first rows", formatPercentiles(rows), "p95 100 ms")
+	printRow("  CPU time", formatPercentiles(rowCPU), "")
+	printRow("  CPU wait", formatPercentiles(rowLate), "")
 	return nil
 }
 
@@ -141,7 +141,7 @@ func (b *bench) timeStartup() (frame, rows usage, err error) {
 	defer d.close()
 	usageUntil := func(text string) (usage, error) {
 		if !d.AwaitText(text, waitTimeout) {
-			return usage{}, fmt.Errorf("the services do not show: %q", outputTail(d.Output()))
+			return usage{}, fmt.Errorf("services did not appear: %q", outputTail(d.Output()))
 		}
 		elapsed := time.Since(d.began)
 		u, err := agentproc.ReadThreadUsage(d.cmd.Process.Pid)
@@ -191,7 +191,7 @@ func markerText(i int) string {
 // measureChanges measures the time from the request that changes a visible service to the change on the
 // terminal.
 func (b *bench) measureChanges(ctx context.Context) error {
-	return b.measureChangeLatency(ctx, "change to terminal")
+	return b.measureChangeLatency(ctx, "update latency")
 }
 
 // measureChangesViaClient measures the same for a dashboard that is connected to a client agent. Changes are
@@ -226,7 +226,7 @@ func (b *bench) measureChangeLatency(ctx context.Context, what string) error {
 			return err
 		}
 		if !d.AwaitText(markerText(i), waitTimeout) {
-			return fmt.Errorf("a change does not show: %q", outputTail(d.Output()))
+			return fmt.Errorf("change did not appear: %q", outputTail(d.Output()))
 		}
 		all = append(all, time.Since(began))
 		time.Sleep(25 * time.Millisecond)
@@ -342,8 +342,8 @@ func (b *bench) measureIdle(ctx context.Context) error {
 		return err
 	}
 	printRow("idle", spent.String(), "3%")
-	printRow("  the agent meanwhile", agent.String(), "")
-	printRow("  the agent alone", alone.String(), "")
+	printRow("  agent with dashboard", agent.String(), "")
+	printRow("  agent only", alone.String(), "")
 	return nil
 }
 
@@ -383,8 +383,8 @@ func (b *bench) measureFrozenTerminal(ctx context.Context) error {
 	began := time.Now()
 	d.ResumeReading()
 	if !d.AwaitText("zyzyzyzyzy", waitTimeout) {
-		return fmt.Errorf("a terminal that reads again does not show what is: %q", outputTail(d.Output()))
+		return fmt.Errorf("terminal did not catch up after being unfrozen: %q", outputTail(d.Output()))
 	}
-	printRow("frozen terminal", fmt.Sprintf("%+d MB, %d ms to be right again", (after.RSS-before.RSS)>>20, time.Since(began).Milliseconds()), "no growth")
+	printRow("frozen terminal", fmt.Sprintf("%+d MB, %d ms to catch up", (after.RSS-before.RSS)>>20, time.Since(began).Milliseconds()), "no growth")
 	return nil
 }

@@ -33,7 +33,7 @@ const canary = "canary-4f1c9b"
 // TestClientHostAgainstRPC uses everything that the cluster port offers with the certificate and the token of a client
 // host.
 func TestClientHostAgainstRPC(t *testing.T) {
-	c := startCluster(t, map[string]any{"remote_acts": true})
+	c := startCluster(t, map[string]any{"remote_operations": true})
 	c.mustPut("/v1/kv/secret/"+canary, canary)
 	c.mustPut("/v1/acl/token", `{"Description": "`+canary+`"}`)
 	secrets := map[string]string{"the canary": canary, "the management token": c.managementToken}
@@ -247,7 +247,7 @@ func (a *rpcAttacker) forwardAllRoutes() {
 					req.Body = nil
 				}
 				resp := a.forwardHTTP(pool, serverNodes[i%len(serverNodes)], req)
-				byOrigin := regexp.MustCompile("only servers|never forwarded").Match(resp.Body)
+				byOrigin := regexp.MustCompile("only servers|cannot be forwarded").Match(resp.Body)
 				if forbidden && (resp.Status != http.StatusForbidden || !byOrigin) {
 					a.t.Errorf("%s %s as %s: got %d %.200q, want it denied to client agents",
 						req.Method, req.Path, identity, resp.Status, resp.Body)

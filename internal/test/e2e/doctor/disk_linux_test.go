@@ -63,7 +63,7 @@ func TestIntegrationFullDisk(t *testing.T) {
 	data := filepath.Join(s.Dir, "data")
 	mountSmallDisk(t, data)
 	w.start(2, s)
-	w.awaitDiagnosis(diagnosis{findings: "critical disk/s3", text: []string{"  disk: The disk of s3 is nearly full.\n"}, fix: []string{"before it is full"}})
+	w.awaitDiagnosis(diagnosis{findings: "critical disk/s3", text: []string{"  disk: The disk on s3 is nearly full.\n"}, fix: []string{"before it runs out"}})
 	fillDisk(t, data)
 	for i := range 12 {
 		w.mustRunCtl("kv", "put", "-http-addr", w.apiURLs[i%2], "key", strings.Repeat("x", 100_000))
@@ -71,8 +71,8 @@ func TestIntegrationFullDisk(t *testing.T) {
 	w.awaitDiagnosis(diagnosis{
 		findings: "critical disk/s3",
 		evidence: []string{"s3 (" + w.apiURLs[2] + "): ", "no space left on device", "has 0.0 MiB of 0.2 GiB free at " + data},
-		fix:      []string{"Free space there", "acknowledges no writes"},
-		text:     []string{"  disk: The disk of s3 is full: its data directory is not writable.\n"},
+		fix:      []string{"Free up disk space", "cannot acknowledge writes"},
+		text:     []string{"  disk: The disk on s3 is full, so the data directory is not writable.\n"},
 	})
 	if !w.procs[2].Running() {
 		t.Error("the agent on the full disk ended")
@@ -80,7 +80,7 @@ func TestIntegrationFullDisk(t *testing.T) {
 	w.procs[2].Kill() // with -config-dir doctor checks the disk without an agent
 	w.awaitDiagnosis(diagnosis{
 		findings: "critical disk/s3, note config/bootstrap_expect, note config/bootstrap_expect",
-		evidence: []string{"this machine: ", "no space left on device"},
-		fix:      []string{"Free space there"},
+		evidence: []string{"this host: ", "no space left on device"},
+		fix:      []string{"Free up disk space"},
 	}, "-config-dir", filepath.Join(s.Dir, "config"))
 }

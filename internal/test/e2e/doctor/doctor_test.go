@@ -24,9 +24,9 @@ func TestSkewedClock(t *testing.T) {
 	w.start(1, c)
 	w.awaitDiagnosis(diagnosis{
 		findings: "warning clock/c2",
-		evidence: []string{"the clock of c2 (" + w.apiURLs[1] + ") is 1m", " behind this machine's (±"},
-		fix:      []string{"time service"},
-		text:     []string{"  clock: The clock of c2 differs from this machine's.\n"},
+		evidence: []string{"the clock on c2 (" + w.apiURLs[1] + ") is 1m", " behind the local clock (±"},
+		fix:      []string{"NTP service"},
+		text:     []string{"  clock: The clock on c2 differs from the local clock.\n"},
 	})
 }
 
@@ -41,7 +41,7 @@ func TestVersionSkew(t *testing.T) {
 		findings: "warning version",
 		evidence: []string{":ctl1.1.0: c2", ":ctl1.2.0: s1"},
 		fix:      []string{"Finish the upgrade"},
-		text:     []string{"  version: Members run 2 different versions.\n"},
+		text:     []string{"  version: Members are running 2 different versions.\n"},
 	})
 }
 
@@ -72,9 +72,9 @@ func TestIntegrationWrongGossipKey(t *testing.T) {
 	c.Extra["encrypt"] = otherGossipKey
 	w.start(1, c)
 	fix := []string{"serf/local.keyring"}
-	w.awaitDiagnosis(diagnosis{findings: "critical gossip-key/" + w.addrs[1], evidence: []string{"s1 (" + w.apiURLs[0] + ") refused gossip from " + w.addrs[1]}, fix: fix}, "-http-addr", w.apiURLs[0])
-	w.awaitDiagnosis(diagnosis{findings: "critical gossip-key/c2", evidence: []string{"c2 (" + w.apiURLs[1] + ") tried"}, fix: fix}, "-http-addr", w.apiURLs[1])
-	w.awaitDiagnosis(diagnosis{findings: "critical gossip-key/c2", evidence: []string{"s1 (" + w.apiURLs[0] + ") refused gossip from " + w.addrs[1], "c2 (" + w.apiURLs[1] + ") tried"}, fix: fix})
+	w.awaitDiagnosis(diagnosis{findings: "critical gossip-key/" + w.addrs[1], evidence: []string{"s1 (" + w.apiURLs[0] + ") rejected gossip from " + w.addrs[1]}, fix: fix}, "-http-addr", w.apiURLs[0])
+	w.awaitDiagnosis(diagnosis{findings: "critical gossip-key/c2", evidence: []string{"c2 (" + w.apiURLs[1] + ") failed to join after"}, fix: fix}, "-http-addr", w.apiURLs[1])
+	w.awaitDiagnosis(diagnosis{findings: "critical gossip-key/c2", evidence: []string{"s1 (" + w.apiURLs[0] + ") rejected gossip from " + w.addrs[1], "c2 (" + w.apiURLs[1] + ") failed to join after"}, fix: fix})
 }
 
 func TestIntegrationOpenScriptChecks(t *testing.T) {
@@ -87,7 +87,7 @@ func TestIntegrationOpenScriptChecks(t *testing.T) {
 	w.start(1, c)
 	w.awaitDiagnosis(diagnosis{
 		findings: "critical script-checks/c2, warning http/c2",
-		evidence: []string{"c2 (" + w.apiURLs[1] + ") has enable_script_checks on, and its API at tcp://" + w.addrs[1] + ":8500"},
+		evidence: []string{"c2 (" + w.apiURLs[1] + ") has enable_script_checks set and serves its API at tcp://" + w.addrs[1] + ":8500"},
 		fix:      []string{"enable_local_script_checks"},
 	})
 }
@@ -101,19 +101,19 @@ func TestHealthyThenFailingServerThenNoQuorum(t *testing.T) {
 	warns := diagnosis{findings: "note config/bootstrap_expect", text: []string{"Queried s3 (" + w.apiURLs[2] + ").\n"}}
 	w.awaitDiagnosis(warns, "-config-dir", conf) // no finding that the agent's own ports are in use
 	w.procs[2].Kill()
-	w.awaitDiagnosis(diagnosis{findings: warns.findings, text: []string{"  the cluster: Error querying the agent at " + w.apiURLs[2]}}, "-config-dir", conf)
+	w.awaitDiagnosis(diagnosis{findings: warns.findings, text: []string{"  cluster state: Error querying the agent at " + w.apiURLs[2]}}, "-config-dir", conf)
 	w.awaitDiagnosis(diagnosis{
 		findings: "warning member/s3",
-		evidence: []string{"s1 (" + w.apiURLs[0] + ") reports s3 (" + w.addrs[2] + ") as failed", "2 of 3 servers, none may fail", "it is still a Raft peer"},
+		evidence: []string{"s1 (" + w.apiURLs[0] + ") reports s3 (" + w.addrs[2] + ") as failed", "2 of 3 servers, failure tolerance 0", "the server is still a Raft peer"},
 		fix:      []string{"Restart the agent on s3", "ctl force-leave s3", "ctl operator raft remove-peer -id "},
-		text:     []string{"  member: The server s3 has failed.\n"},
+		text:     []string{"  member: Server s3 has failed.\n"},
 	})
 	w.procs[1].Kill()
 	w.awaitDiagnosis(diagnosis{
 		findings: "critical quorum, critical member/s2, critical member/s3",
-		evidence: []string{"s1 (" + w.apiURLs[0] + ") knows no leader", "s2 (" + w.addrs[1] + ":8300) is failed"},
-		fix:      []string{"Start 1 or more of the missing servers"},
-		text:     []string{"  quorum: No quorum: 1 of 3 voting servers alive, 2 needed; writes are not possible.\n"},
+		evidence: []string{"s1 (" + w.apiURLs[0] + ") has no known leader", "s2 (" + w.addrs[1] + ":8300): failed"},
+		fix:      []string{"Start at least 1 of the missing servers"},
+		text:     []string{"  quorum: No quorum: 1 of 3 voting servers are alive, 2 needed. The cluster cannot accept writes.\n"},
 	})
 	w.start(1, w.serverSpec(1, 3))
 	w.start(2, w.serverSpec(2, 3))
@@ -145,16 +145,16 @@ func TestStaleRaftPeer(t *testing.T) {
 	}
 	w.awaitDiagnosis(diagnosis{
 		findings: "warning stale-peer/" + id,
-		evidence: []string{"raft has " + id + " at " + w.addrs[2] + ":8300 (voter: true)", "it is no member according to s1"},
+		evidence: []string{"the Raft configuration lists " + id + " at " + w.addrs[2] + ":8300 (voter: true)", "gossip status: not a member, according to s1"},
 		fix:      []string{"`ctl operator raft remove-peer -id " + id + "`"},
-		text:     []string{"it counts towards the quorum and never votes.\n"},
+		text:     []string{"it counts toward quorum but never votes.\n"},
 	})
 	w.mustRunCtl("operator", "raft", "remove-peer", "-http-addr", w.apiURLs[0], "-id", id)
 	w.awaitDiagnosis(diagnosis{
 		findings: "warning servers",
-		evidence: []string{"bootstrap_expect is 3, and 2 servers have a vote"},
+		evidence: []string{"bootstrap_expect is 3, but the current voter count is 2"},
 		fix:      []string{"`ctl operator autopilot set-config -min-quorum 2`"},
-		text:     []string{"Leader s", "; 2 of 3 servers, none may fail.\n"},
+		text:     []string{"Leader s", "; 2 of 3 servers, failure tolerance 0.\n"},
 	})
 	w.mustRunCtl("operator", "autopilot", "set-config", "-http-addr", w.apiURLs[0], "-min-quorum", "2")
 	w.awaitHealthy()

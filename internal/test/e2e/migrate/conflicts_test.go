@@ -58,9 +58,9 @@ func TestConflicts(t *testing.T) {
 	}
 	src.put("/v1/txn", `[{"KV":{"Verb":"set","Key":"a//b","Value":"MQ=="}},{"KV":{"Verb":"set","Key":"/tab\t","Value":"MQ=="}}]`)
 	contains(o.run(migrate),
-		"Left policy ops: the new cluster has another one with this name",
-		"Left role role-ops: it refers to the policy ops",
-		"Left token acce5500-0000-4000-8000-000000000000: it refers to the role role-ops",
+		"Skipped policy ops: a different object with this name exists in the new cluster",
+		"Skipped role role-ops: it refers to policy ops",
+		"Skipped token acce5500-0000-4000-8000-000000000000: it refers to role role-ops",
 		"key 6, policy 1, role 1, token 1")
 	if got := value(client{t, dst.url, tokenSecret(1)}, "same"); got != "1" {
 		t.Errorf("a copied token reads %s, want 1", got)
@@ -69,19 +69,19 @@ func TestConflicts(t *testing.T) {
 	// Clients of the new cluster change and delete copied keys. The next run keeps these changes.
 	dst.do("DELETE", "/v1/kv/deleted", "")
 	dst.put("/v1/kv/changed", "2")
-	contains(o.run(migrate), "Nothing to copy, but the objects above were left")
+	contains(o.run(migrate), "Nothing to copy, but the skipped objects above still differ")
 	if got := []string{value(dst, "deleted"), value(dst, "changed")}; got[0] != "status 404" || got[1] != "2" {
 		t.Errorf("a deleted and a changed key are %q after the next run, want status 404 and 2", got)
 	}
 
 	// A key is written in both clusters while -follow runs.
 	first, _ := o.startInBackground(migrate + " -follow")
-	dst.await("the command follows", func() bool { return strings.Contains(first.String(), "Following") })
+	dst.await("the command follows", func() bool { return strings.Contains(first.String(), "Replicating changes") })
 	dst.put("/v1/kv/both", "new")
 	src.put("/v1/kv/both", "old")
 	src.put("/v1/txn", `[{"KV":{"Verb":"set","Key":"a//b","Value":"Mg=="}}]`)
 	dst.await("the conflict is reported", func() bool {
-		return strings.Contains(first.String(), "Left key both: it was changed in both clusters") && strings.Contains(first.String(), "Updated key a//b")
+		return strings.Contains(first.String(), "Skipped key both: it was changed in both clusters") && strings.Contains(first.String(), "Updated key a//b")
 	})
 	if got := value(dst, "both"); got != "new" {
 		t.Errorf("a key that was written in both clusters is %q, want the value of the new one", got)
@@ -90,12 +90,12 @@ func TestConflicts(t *testing.T) {
 	// A second process takes over, and -finish stops it.
 	second, _ := o.startInBackground(migrate + " -follow")
 	dst.await("the first process has stopped", func() bool {
-		return strings.Contains(first.String(), "Stopped following the other cluster: another ctl migrate has taken over: process ")
+		return strings.Contains(first.String(), "Stopped replicating from the old cluster: another ctl migrate process has taken over: process ")
 	})
-	dst.await("the second process follows", func() bool { return strings.Contains(second.String(), "Following") })
+	dst.await("the second process follows", func() bool { return strings.Contains(second.String(), "Replicating changes") })
 	o.run(migrate + " -finish --yes")
 	dst.await("the second process has stopped", func() bool {
-		return strings.Contains(second.String(), "another ctl migrate has ended the migration with -finish") || strings.Contains(second.String(), "has taken over")
+		return strings.Contains(second.String(), "another ctl migrate process completed the migration with -finish") || strings.Contains(second.String(), "has taken over")
 	})
 
 	// Everything goes back to the old cluster, as the how-to page describes.
@@ -111,7 +111,7 @@ func TestConflicts(t *testing.T) {
 	if err := cmd.Run(); err == nil {
 		t.Error("a second old cluster is accepted before -finish")
 	}
-	contains(out.String(), "the new cluster has copies of another old cluster", "-finish")
+	contains(out.String(), "a migration from a different cluster is in progress", "-finish")
 
 	// A token that is not allowed to read everything would make objects look deleted.
 	cmd, out = o.command(migrate + " -dry-run")
@@ -121,5 +121,5 @@ func TestConflicts(t *testing.T) {
 	if err := cmd.Run(); err == nil {
 		t.Error("a token without rights is accepted")
 	}
-	contains(out.String(), "the token for the old cluster lacks rights for ", "use a management token")
+	contains(out.String(), "the token for the old cluster lacks permissions for ", "use a management token")
 }

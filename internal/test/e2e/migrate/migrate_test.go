@@ -163,7 +163,7 @@ func TestGuide(t *testing.T) {
 	dst.put("/v1/agent/service/register", `{"Name":"only-new","Port":80}`)
 	commands := howToCommands(t)
 
-	if got := o.run(commands[0]); !strings.Contains(got, "Would copy 1") || !strings.Contains(got, "key 1003") || !strings.Contains(got, "Left prepared-query") {
+	if got := o.run(commands[0]); !strings.Contains(got, "Would copy 1") || !strings.Contains(got, "key 1003") || !strings.Contains(got, "Skipped prepared-query") {
 		t.Errorf("the dry run shows\n%s", got)
 	}
 	if n := len(dst.kvContents()); n != 0 {
@@ -180,8 +180,8 @@ func TestGuide(t *testing.T) {
 		t.Errorf("%d keys were copied before the command was killed, want some", n)
 	}
 	followOutput, kill := o.startInBackground(commands[1])
-	dst.await("the state is copied", func() bool { return strings.Contains(followOutput.String(), "Following") })
-	if strings.Contains(followOutput.String(), "Refused") {
+	dst.await("the state is copied", func() bool { return strings.Contains(followOutput.String(), "Replicating changes") })
+	if strings.Contains(followOutput.String(), "Rejected") {
 		t.Errorf("the new cluster has refused objects:\n%s", followOutput)
 	}
 	if got, want := dst.kvContents(), src.kvContents(); !maps.Equal(got, want) {

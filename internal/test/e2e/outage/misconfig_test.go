@@ -21,8 +21,8 @@ func TestDuplicateNodeName(t *testing.T) {
 	c.awaitHealthy(3)
 	began := time.Now()
 	c.start(4, "c1", 0, nil)
-	name := expectation{command: "doctor", code: 16, contains: []string{"two agents have the name c1"}}
-	c.checkAfterFault("the start of a second c1", began, []int{0, 1, 2, 3}, []expectation{name, {command: "check", code: 1, contains: []string{"two agents have the name c1"}}})
+	name := expectation{command: "doctor", code: 16, contains: []string{"two agents are named c1"}}
+	c.checkAfterFault("the start of a second c1", began, []int{0, 1, 2, 3}, []expectation{name, {command: "check", code: 1, contains: []string{"duplicate node name: c1"}}})
 	stop()
 	name.contains = append(name.contains, "orders has no healthy instance")
 	c.checkAfterFault("the end of orders", time.Now(), []int{0, 1, 2, 3}, []expectation{name, {command: "check", code: 2, contains: []string{"orders on c1: connection refused"}}})

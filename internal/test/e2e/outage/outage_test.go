@@ -41,7 +41,7 @@ func TestDrainedNodeThenDeadService(t *testing.T) {
 	c.checkAfterFault("draining c2", began, allAgents, []expectation{
 		{command: "check", contains: []string{"in maintenance: c2"}, excludes: []string{"warning", "critical"}},
 		{command: "doctor", contains: []string{"in maintenance mode: c2"}, excludes: []string{"warning", "critical"}},
-		{command: "dash --once", firstLinesOnly: true, contains: []string{"no check fails", "c2 in maintenance", "new disk"}},
+		{command: "dash --once", firstLinesOnly: true, contains: []string{"no failing checks", "c2 in maintenance", "new disk"}},
 	})
 
 	began = time.Now()
@@ -106,7 +106,7 @@ func TestIntegrationPartitionedServers(t *testing.T) {
 
 // leaderLostReports returns the reports of three servers that have lost their leader and elected another one.
 func leaderLostReports(lost string) []expectation {
-	const servers = "2 of 3 servers, none may fail"
+	const servers = "2 of 3 servers, failure tolerance 0"
 	return []expectation{
 		{command: "check", code: 1, contains: []string{"OK        leader: s", servers}, excludes: []string{"leader: " + lost, "critical"}},
 		{command: "doctor", code: 16, contains: []string{"leader s", servers}, excludes: []string{"leader " + lost, "no leader"}},
@@ -141,6 +141,6 @@ func TestDrainedNodeSwitchedOff(t *testing.T) {
 	c.checkAfterFault("the end of a drained node", began, without(allAgents, 4), []expectation{
 		{command: "check", contains: []string{"in maintenance: c2"}, excludes: []string{"warning", "critical"}},
 		{command: "doctor", contains: []string{"in maintenance mode"}, excludes: []string{"warning", "critical"}},
-		{command: "dash --once", firstLinesOnly: true, contains: []string{"no check fails", "c2 in maintenance", "new disk"}},
+		{command: "dash --once", firstLinesOnly: true, contains: []string{"no failing checks", "c2 in maintenance", "new disk"}},
 	})
 }

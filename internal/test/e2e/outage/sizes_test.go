@@ -31,7 +31,7 @@ func TestOneOfFiveServers(t *testing.T) {
 	c := startServers(t, 5)
 	began := time.Now()
 	c.agents[4].Kill()
-	c.checkAfterFault("the end of one of five servers", began, []int{0, 1, 2, 3}, degradedReports("4 of 5 servers, 1 may fail"), "s5 for ")
+	c.checkAfterFault("the end of one of five servers", began, []int{0, 1, 2, 3}, degradedReports("4 of 5 servers, failure tolerance 1"), "s5 for ")
 	// After it has left the member list, it is briefly still a peer, with an unknown name.
 	removed := func(got commandResult) bool {
 		return got.code == 0 && !strings.Contains(got.out, "s5") && !strings.Contains(got.out, "unknown")
@@ -39,7 +39,7 @@ func TestOneOfFiveServers(t *testing.T) {
 	c.awaitResult(0, removed, "operator", "raft", "list-peers")
 
 	c.start(4, "s5", 5, nil)
-	c.awaitResult(0, func(got commandResult) bool { return strings.Contains(got.out, "without a vote yet: s5") }, "check")
+	c.awaitResult(0, func(got commandResult) bool { return strings.Contains(got.out, "not yet voting: s5") }, "check")
 	c.awaitHealthy(0)
 }
 
@@ -49,7 +49,7 @@ func TestServerThatLeft(t *testing.T) {
 	if got := c.runCtl(2, "leave"); got.code != 0 {
 		t.Fatal(got.out)
 	}
-	c.checkAfterFault("s3 has left", time.Now(), []int{0, 1}, degradedReports("2 of 3 servers, none may fail"), "s3 for ")
+	c.checkAfterFault("s3 has left", time.Now(), []int{0, 1}, degradedReports("2 of 3 servers, failure tolerance 0"), "s3 for ")
 	if got := c.runCtl(0, "operator", "autopilot", "set-config", "-min-quorum", "2"); got.code != 0 {
 		t.Fatal(got.out)
 	}
@@ -69,5 +69,5 @@ func TestGrownCluster(t *testing.T) {
 	c.awaitResult(0, func(got commandResult) bool { return strings.Contains(got.out, "voters=3") }, "members", "-detailed")
 	began := time.Now()
 	c.agents[2].Kill()
-	c.checkAfterFault("the end of one of three servers", began, []int{0, 1}, degradedReports("2 of 3 servers, none may fail"), "s3 for ")
+	c.checkAfterFault("the end of one of three servers", began, []int{0, 1}, degradedReports("2 of 3 servers, failure tolerance 0"), "s3 for ")
 }

@@ -131,7 +131,7 @@ func (b *bench) measureLatency(ctx context.Context, noStream bool) error {
 			select {
 			case <-s.Changed():
 			case <-limit.C:
-				return errors.New("the state does not show " + what + " after 20s")
+				return errors.New("timed out waiting for " + what + " after 20s")
 			case <-ctx.Done():
 				return ctx.Err()
 			}
@@ -196,7 +196,7 @@ func (b *bench) measureWatcherCPU(ctx context.Context, noStream bool) error {
 	defer func() { _ = cmd.Wait() }() // cancel has killed it
 	defer cancel()
 	if !bufio.NewScanner(out).Scan() { // the watcher writes a line when it has all services
-		return errors.New("the watcher ended")
+		return errors.New("the watcher exited")
 	}
 	idleFrom, err := agentproc.ReadThreadUsage(cmd.Process.Pid)
 	if err != nil {
@@ -222,7 +222,7 @@ func (b *bench) measureWatcherCPU(ctx context.Context, noStream bool) error {
 	if err != nil {
 		return err
 	}
-	fmt.Fprintf(b.cfg.Out, "%-9s  idle %.2f %% of a core; %.0f changes/s cost %.1f %% of a core (%.0f µs a change); %d MB resident\n",
+	fmt.Fprintf(b.cfg.Out, "%-9s  idle %.2f%% of a core; %.0f changes/s use %.1f%% of a core (%.0f µs per change); %d MB resident\n",
 		transportName(noStream), cpuPercent(idleTo.CPU-idleFrom.CPU, b.cfg.Duration), float64(n)/took.Seconds(), cpuPercent(busyTo.CPU-idleTo.CPU, took),
 		float64((busyTo.CPU-idleTo.CPU).Microseconds())/float64(n), busyTo.RSS>>20)
 	return nil

@@ -20,7 +20,7 @@ on 10.9.0.4 'test "$(stat -c %U:%G:%a /etc/ctl.d/secret.json)" = root:ctl:640' |
 [ "$(on 10.9.0.1 'stat -c %U "/proc/$(cat /run/ctl.pid)"')" = ctl ] || fail "the agent does not run as ctl"
 
 ctl init -servers 10.9.0.4 other 2>/dev/null
-expect '^server1: this machine has an agent of another cluster' other/install.sh
+expect '^server1: this host already has an agent from a different cluster' other/install.sh
 
 step "a machine that joins with an invitation"
 ctl init -add -clients db=10.9.0.5 cluster >added
@@ -34,6 +34,6 @@ step "new certificates without a restart"
 on 10.9.0.1 cat /run/ctl.pid >before
 ctl init -renew cluster
 cluster/install.sh server1
-expect 'loaded a certificate' on 10.9.0.1 cat /run/ctl.log
+expect 'loaded certificate' on 10.9.0.1 cat /run/ctl.log
 on 10.9.0.1 cat /run/ctl.pid | cmp before || fail "server1 was restarted"
 step "done"
