@@ -1,4 +1,4 @@
-# Release artefacts. Check: make release-check. Try without publishing: make snapshot.
+# Release artifacts. Run `make release-check` to validate this file, or `make snapshot` to build without publishing.
 version: 2
 project_name: ctl
 
@@ -18,7 +18,7 @@ builds:
     env: [CGO_ENABLED=0]
     goos: [linux, darwin, windows, freebsd]
     goarch: [amd64, arm64]
-    # The flags are those of `make build`; a test compares them.
+    # These flags must match `make build`; a test verifies this.
     flags: [-trimpath]
     ldflags:
       - -s -w
@@ -67,9 +67,9 @@ nfpms:
     maintainer: The ctl authors <maintainers@ctl.invalid>
     homepage: https://github.com/ctl-sh/ctl
     description: |
-      Consul-compatible cluster agent.
-      Membership by gossip, a key/value store replicated by Raft, and the commands
-      that run them, in one program.
+      Consul-compatible service discovery and service mesh.
+      Provides service discovery, health checks, a replicated KV store and a service
+      mesh, with the agent and CLI in a single binary.
     license: Apache-2.0
     section: net
     bindir: /usr/bin
@@ -107,7 +107,7 @@ nfpms:
         dst: /usr/share/doc/ctl/README.md
       - src: CHANGELOG.md
         dst: /usr/share/doc/ctl/CHANGELOG.md
-      # Not "type: tree": apk rejects the modes that it gives to directories.
+      # Do not use "type: tree": it produces directory modes that apk rejects.
       - src: configs/
         dst: /usr/share/doc/ctl/examples
       - dst: /var/lib/ctl

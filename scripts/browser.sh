@@ -1,12 +1,12 @@
 #!/usr/bin/env bash
-# usage: scripts/browser.sh SCRIPT [OPTION...]      runs a script of internal/webui/app/browser in node, which drives Chromium.
-# It builds the binary under test unless CTL names one. The first run installs the packages in package-lock.json.
+# usage: scripts/browser.sh SCRIPT [FLAG...]      runs a Node.js script from internal/webui/app/browser that drives Chromium.
+# It builds the binary under test unless CTL is set. The first run installs the packages in package-lock.json.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 for tool in node npm chromium; do
   command -v "$tool" >/dev/null && continue
   [ "$tool" = chromium ] && [ -n "${CHROMIUM:-}" ] && continue
-  echo "the tests of the web UI need $tool" >&2
+  echo "the web UI tests require $tool" >&2
   [ "${CI:-}" = true ] && exit 1
   exit 0
 done

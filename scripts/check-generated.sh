@@ -11,7 +11,7 @@ sums >"$before"
 go generate ./...
 sums >"$after"
 if ! diff "$before" "$after" >/dev/null; then
-  echo "these generated files were out of date; they are updated now, commit them:" >&2
+  echo "these generated files were out of date and have been updated; commit them:" >&2
   diff "$before" "$after" | awk '/^[<>]/{print "  " $3}' | sort -u >&2
   exit 1
 fi

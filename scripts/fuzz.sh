@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
-# usage: scripts/fuzz.sh [NAME...]      runs the fuzz tests with these names, or all, one after the other.
-# FUZZTIME is the time of each test (default 1m) or its number of executions, such as 100000x. Inputs that fail are
-# stored in testdata/fuzz of the package, and become tests. The exit code is 1 if there are any.
+# usage: scripts/fuzz.sh [NAME...]      runs the named fuzz tests (default: all) sequentially.
+# FUZZTIME is the duration of each test (default 1m) or an execution count, such as 100000x. Failing inputs are
+# saved in the package's testdata/fuzz directory as regression tests. The exit code is 1 if any input fails.
 set -uo pipefail
 cd "$(dirname "$0")/.." || exit
 go=${GO:-go}

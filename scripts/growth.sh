@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# usage: scripts/growth.sh [OPTION...]      measures how costs grow with the state, and draws the curves into docs/images.
-# The options are those of `make bench`. It needs jq and gnuplot, which it installs on Debian as root.
+# usage: scripts/growth.sh [FLAG...]      measures how performance scales with state size and writes charts to docs/images.
+# It accepts the same flags as `make bench`. It requires jq and gnuplot, and installs them when run as root on Debian.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 ./scripts/test-deps.sh gnuplot-nox jq
@@ -25,7 +25,7 @@ set format x "%.0s%c"
 set xlabel "$objects"
 set grid
 unset key
-array titles[6] = ["Read: µs of processor time", "Write: µs of processor time", "List of all: ms", "Snapshot: ms", "Restart after a kill: ms", "Resident memory: MiB"]
+array titles[6] = ["CPU time per read (µs)", "CPU time per write (µs)", "Full list (ms)", "Snapshot (ms)", "Restart after a crash (ms)", "Resident memory (MiB)"]
 do for [i = 1:6] {
   set title titles[i]
   plot "$work/$objects" using 1:(column(i + 1)) with linespoints linewidth 2 pointtype 7 pointsize 0.6 linecolor "#0969da" notitle

@@ -1,14 +1,14 @@
 #!/usr/bin/env bash
-# usage: scripts/packages.sh [deb|rpm|apk...]      builds the packages, and tests them in clean root directories of Debian.
-# Each is installed, started as a service, upgraded and removed. It needs root on Debian, and the packages debootstrap and rpm.
+# usage: scripts/packages.sh [deb|rpm|apk...]      builds the packages and tests them in clean Debian chroots.
+# Each is installed, started as a service, upgraded and removed. Requires root on Debian, debootstrap and rpm.
 #
-# deb and rpm run with systemd. rpm installs without dependencies, because Debian has no database of rpm packages. apk runs with
-# OpenRC; Debian has no apk, so if there is none in PATH, the script unpacks that package and runs its scripts.
+# deb and rpm run with systemd. rpm installs without dependencies, because Debian has no rpm database. apk runs with
+# OpenRC; if apk is not in PATH (Debian does not ship it), the script unpacks the package and runs its install scripts.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 [ $# -gt 0 ] || set -- deb rpm apk
 for tool in debootstrap rpm; do
-  command -v $tool >/dev/null || { echo "this test needs $tool: apt-get install debootstrap rpm" >&2; exit 1; }
+  command -v $tool >/dev/null || { echo "this test requires $tool; run: apt-get install debootstrap rpm" >&2; exit 1; }
 done
 arch=$(dpkg --print-architecture)
 dir=$(mktemp -d "${TMPDIR:-/tmp}/ctl-packages.XXXXXX")
@@ -31,7 +31,7 @@ clean() {
 trap clean EXIT
 fail() { echo "FAILED: $*" >&2; tail -n 30 "$dir"/*.log >&2; exit 1; }
 
-# The release configuration, for one platform and without archives, images and documentation site. The second version has other defaults.
+# The release configuration, for one platform and without archives, images and documentation site. The second version has different defaults.
 export PACKAGES_VERSION
 for PACKAGES_VERSION in 1.0.0 1.0.1; do
   sed -e '/make image/d' -e '/make site/d' -e '/build\/site/d' -e '/extra_files: &files/,/image_arm64/d' -e '/extra_files: \*files/d' \
@@ -94,32 +94,32 @@ boot_systemd() {
     [[ $(inside systemctl is-system-running 2>/dev/null) =~ running|degraded ]] && return
     sleep 0.2
   done
-  fail "systemd does not start in $root"
+  fail "systemd failed to start in $root"
 }
 
 # check is called after each step with the name of the package and of the step, and the service must run.
 check() {
-  inside ctl wait -timeout=30s 'members>=1' >/dev/null || { inside systemctl status ctl; fail "$1: $2: the agent does not answer"; }
-  inside ctl members | grep -q '^edited .*alive' || fail "$1: $2: the agent does not use the edited configuration"
-  [ "$(inside stat -c '%U %a' /var/lib/ctl/node-id)" = 'ctl 600' ] || fail "$1: $2: the data does not belong to the user ctl alone"
+  inside ctl wait -timeout=30s 'members>=1' >/dev/null || { inside systemctl status ctl; fail "$1: $2: the agent is not responding"; }
+  inside ctl members | grep -q '^edited .*alive' || fail "$1: $2: the agent is not using the edited configuration"
+  [ "$(inside stat -c '%U %a' /var/lib/ctl/node-id)" = 'ctl 600' ] || fail "$1: $2: the data is not private to the ctl user"
 }
 # configure edits the configuration, as an operator does before the first start.
 configure() {
-  [ "$(inside stat -c '%U:%G %a' /etc/ctl.d/ctl.json)" = 'root:ctl 640' ] || fail "$1: /etc/ctl.d/ctl.json may be read by others, or not by ctl"
+  [ "$(inside stat -c '%U:%G %a' /etc/ctl.d/ctl.json)" = 'root:ctl 640' ] || fail "$1: /etc/ctl.d/ctl.json must be owned by root:ctl with mode 640"
   sed -i 's/{/{ "node_name": "edited",/' "$root/etc/ctl.d/ctl.json"
 }
 # check_upgraded checks that the new binary is installed, and that the edited configuration is still there.
 check_upgraded() {
-  inside ctl version | grep -q 1.0.1 || fail "$1: the upgrade does not replace the program"
-  grep -q '"defaults": "1.0.0"' "$root/etc/ctl.d/ctl.json" || fail "$1: the upgrade replaces an edited configuration"
+  inside ctl version | grep -q 1.0.1 || fail "$1: the upgrade did not replace the binary"
+  grep -q '"defaults": "1.0.0"' "$root/etc/ctl.d/ctl.json" || fail "$1: the upgrade overwrote the edited configuration"
 }
 # check_removed checks that removing the package stopped the service and deleted the binary, but kept the data.
 check_removed() {
-  ! agent_runs || fail "$1: the agent still runs after the removal"
+  ! agent_runs || fail "$1: the agent is still running after removal"
   for file in usr/bin/ctl usr/lib/systemd/system/ctl.service etc/init.d/ctl; do
-    [ ! -e "$root/$file" ] || fail "$1: /$file is left after the removal"
+    [ ! -e "$root/$file" ] || fail "$1: /$file still exists after removal"
   done
-  [ -e "$root/var/lib/ctl/node-id" ] || fail "$1: the removal deletes the data"
+  [ -e "$root/var/lib/ctl/node-id" ] || fail "$1: removing the package deleted the data"
 }
 
 test_deb() {
@@ -128,18 +128,18 @@ test_deb() {
   cp "$new.deb" "$root/new.deb"
   inside dpkg --install /old.deb >"$dir/deb-install.log"
   configure deb
-  inside systemctl enable --now ctl 2>/dev/null || fail "deb: the service does not start"
+  inside systemctl enable --now ctl 2>/dev/null || fail "deb: the service failed to start"
   check deb start
-  inside systemctl reload ctl || fail "deb: the service does not reload"
+  inside systemctl reload ctl || fail "deb: the service failed to reload"
   inside dpkg --force-confdef --install /new.deb >"$dir/deb-upgrade.log" 2>&1 </dev/null || fail "deb: upgrade"
   check_upgraded deb
-  inside systemctl restart ctl || fail "deb: the service does not restart"
+  inside systemctl restart ctl || fail "deb: the service failed to restart"
   check deb upgrade
   inside dpkg --remove ctl >"$dir/deb-remove.log"
   check_removed deb
   inside dpkg --purge ctl >"$dir/deb-purge.log" 2>&1
   for left in etc/ctl.d var/lib/ctl; do
-    [ ! -e "$root/$left" ] || fail "deb: /$left is left after --purge"
+    [ ! -e "$root/$left" ] || fail "deb: /$left still exists after --purge"
   done
   echo "deb: installed, started, upgraded, removed, purged"
 }
@@ -151,11 +151,11 @@ test_rpm() {
   in_root --initdb
   in_root --install --nodeps "$old.rpm"
   configure rpm
-  inside systemctl enable --now ctl 2>/dev/null || fail "rpm: the service does not start"
+  inside systemctl enable --now ctl 2>/dev/null || fail "rpm: the service failed to start"
   check rpm start
   in_root --upgrade --nodeps "$new.rpm"
   check_upgraded rpm
-  inside systemctl restart ctl || fail "rpm: the service does not restart"
+  inside systemctl restart ctl || fail "rpm: the service failed to restart"
   check rpm upgrade
   in_root --erase ctl
   check_removed rpm
@@ -169,7 +169,7 @@ test_apk() {
     sleep 0.2
   done
   mkdir -p "$root/etc/conf.d"
-  echo 'rc_need="!net"' >"$root/etc/conf.d/ctl" # no service of this system sets up its network
+  echo 'rc_need="!net"' >"$root/etc/conf.d/ctl" # this system has no networking service
   local apk
   apk=$(command -v apk || true)
   in_root() { enter "$apk" --root "$root" --no-network "$@" >>"$dir/apk-steps.log" 2>&1 || fail "apk $*"; }
@@ -184,18 +184,18 @@ test_apk() {
   fi
   configure apk
   inside rc-update --quiet add ctl default
-  inside rc-service ctl start >>"$dir/apk-steps.log" 2>&1 || fail "apk: the service does not start"
+  inside rc-service ctl start >>"$dir/apk-steps.log" 2>&1 || fail "apk: the service failed to start"
   check apk start
-  inside rc-service ctl reload >>"$dir/apk-steps.log" 2>&1 || fail "apk: the service does not reload"
+  inside rc-service ctl reload >>"$dir/apk-steps.log" 2>&1 || fail "apk: the service failed to reload"
   if [ ! "$apk" ]; then
     inside sh /.pre-deinstall 1.0.0
-    ! agent_runs || fail "apk: the agent still runs after the removal"
-    echo "apk: there is no program apk in PATH, so the package was unpacked; upgrade and removal are not tested"
+    ! agent_runs || fail "apk: the agent is still running after removal"
+    echo "apk: apk not found in PATH, so the package was unpacked manually; upgrade and removal were not tested"
     return
   fi
   in_root --allow-untrusted add "$new.apk"
   check_upgraded apk
-  inside rc-service ctl restart >>"$dir/apk-steps.log" 2>&1 || fail "apk: the service does not restart"
+  inside rc-service ctl restart >>"$dir/apk-steps.log" 2>&1 || fail "apk: the service failed to restart"
   check apk upgrade
   in_root del ctl
   check_removed apk

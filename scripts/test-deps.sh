@@ -1,11 +1,11 @@
 #!/usr/bin/env bash
-# usage: scripts/test-deps.sh [PACKAGE...]      installs the tools that integration tests use, and further packages of Debian;
-# without root it lists the missing ones.
+# usage: scripts/test-deps.sh [PACKAGE...]      installs the tools that integration tests use, plus any given Debian
+# packages. Without root, it only lists what is missing.
 # ip, bridge and tc isolate servers in network namespaces, in which nft redirects connections; strace delays a disk; dig
-# queries DNS; openssl checks certificates; tmux is the terminal of the dashboard; zsh and fish test completion; shellcheck
+# queries DNS; openssl checks certificates; tmux hosts the dashboard; zsh and fish test completion; shellcheck
 # checks these scripts. MariaDB, PostgreSQL, Patroni, HAProxy, dnsmasq and Chromium are used together with agents; their
-# services are not started. etcd is measured beside ctl. hugo writes the documentation site.
-# Examples in the help use jq. node drives Chromium in the tests of the web UI, and npm installs its packages.
+# services are not started. etcd is a benchmark baseline. hugo builds the documentation site.
+# Examples in the help use jq. node drives Chromium in the web UI tests, and npm installs its packages.
 set -euo pipefail
 [ "$(uname -s)" = Linux ] || exit 0
 declare -A package=([dig]=dnsutils [ip]=iproute2 [bridge]=iproute2 [tc]=iproute2 [nft]=nftables [git]=git [jq]=jq [openssl]=openssl [shellcheck]=shellcheck [strace]=strace [tmux]=tmux [zsh]=zsh [fish]=fish
@@ -21,7 +21,7 @@ done
 [ ${#missing[@]} -eq 0 ] && exit 0
 mapfile -t missing < <(printf '%s\n' "${missing[@]}" | tr ' ' '\n' | sort -u)
 if [ "$(id -u)" != 0 ] || ! command -v apt-get >/dev/null; then
-  echo "the tests need these packages, which only root can install: ${missing[*]}" >&2
+  echo "the tests require these packages (install them as root): ${missing[*]}" >&2
   [ "${CI:-}" = true ] && exit 1
   exit 0
 fi

@@ -1,8 +1,8 @@
 #!/usr/bin/env bash
-# usage: scripts/test.sh SUITE...      runs suites of Go tests until one fails. make calls it, and sets the build flags.
-#   unit          the packages that start no agents
-#   agents        the packages that do: those in internal/test that use package agentproc
-#   integration   the tests named TestIntegration*, which the other suites leave out (see internal/test/testenv)
+# usage: scripts/test.sh SUITE...      runs Go test suites, stopping at the first failure. Run it through make, which sets the build flags.
+#   unit          packages that do not start agents
+#   agents        packages that start agents (those in internal/test that import agentproc)
+#   integration   tests named TestIntegration*, which the other suites skip (see internal/test/testenv)
 #   race          unit with the race detector; race-build only compiles it
 #   left          lists the integration tests
 set -euo pipefail
@@ -27,7 +27,7 @@ integration_tests() {
 }
 
 # run_with_agents FLAG PACKAGE... always runs the tests, because go does not know that they depend on the binary they
-# build. The packages share that binary. They wait half of the time, so two run at once.
+# build. The packages share that binary. They spend half their time waiting, so two run at once.
 run_with_agents() (
   flag=$1
   shift
@@ -65,7 +65,7 @@ for suite; do
       run_with_agents "$skip" $list
       ;;
     integration)
-      [ "$(id -u)" = 0 ] || echo "The tests that need root are skipped." >&2
+      [ "$(id -u)" = 0 ] || echo "Skipping the tests that require root." >&2
       list=$(integration_tests | uniq | sed "s|^|$module/|")
       run_with_agents -run=^TestIntegration $list
       ;;
@@ -78,7 +78,7 @@ for suite; do
       CGO_ENABLED=1 "$go" list -race -test -export -deps $list >/dev/null
       ;;
     left)
-      printf '\nLeft to make test-integration: the web UI in a browser, and %d tests that need root or other programs:\n' \
+      printf '\nNot run (use make test-integration): the web UI browser tests and %d tests that require root or external tools:\n' \
         "$(integration_tests | wc -l)"
       integration_tests | uniq -c
       ;;

@@ -1,8 +1,8 @@
 #!/usr/bin/env bash
-# usage: scripts/upgrade.sh [REVISION]      upgrades three servers and a client from an older version, one agent
-# after the other, while clients write through all agents. Afterwards the cluster must have every acknowledged key
-# and an id, and must reject an older server.
-# REVISION is the older version (default: the first release's data format); OLD and NEW name binaries to use instead.
+# usage: scripts/upgrade.sh [REVISION]      performs a rolling upgrade of three servers and a client agent
+# while clients write through all agents. Afterward the cluster must have every acknowledged key
+# and a cluster ID, and must reject an older server.
+# REVISION is the older version (default: the first release's data format); set OLD and NEW to use existing binaries.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 revision=${1:-e97b1af}
@@ -42,10 +42,10 @@ JSON
   pid[$2]=$!
 }
 put() { [ "$(curl -sf -m 5 -X PUT -d "$3" "http://127.0.0.$1:8500/v1/kv/$2")" = true ]; }
-healthy() { curl -sf -m 5 -o /dev/null "http://127.0.0.$1:8500/v1/operator/autopilot/health"; } # 429 where it is not
+healthy() { curl -sf -m 5 -o /dev/null "http://127.0.0.$1:8500/v1/operator/autopilot/health"; } # 429 if unhealthy
 
 for n in 2 3 4 5; do agent "$old" $n; done
-for n in 2 3 4 5; do within 60 put $n ready yes || fail "agent $n of the old version takes no writes"; done
+for n in 2 3 4 5; do within 60 put $n ready yes || fail "agent $n (old version) is not accepting writes"; done
 within 60 healthy 2 || fail "the old cluster is not healthy"
 
 writer() { # N: writes until it is killed, and records what was acknowledged
@@ -58,12 +58,12 @@ for n in 2 3 4 5; do writer $n & writers+=($!); done
 for n in 4 3 2 5; do
   kill -TERM "${pid[$n]}"; wait "${pid[$n]}" || true
   agent "$new" $n
-  within 60 put $n upgraded/$n yes || fail "agent $n takes no writes after its upgrade"
-  within 60 healthy 2 || fail "the cluster is not healthy after the upgrade of agent $n"
+  within 60 put $n upgraded/$n yes || fail "agent $n is not accepting writes after the upgrade"
+  within 60 healthy 2 || fail "the cluster is not healthy after upgrading agent $n"
   echo "agent $n upgraded"
 done
 for n in 2 3 4; do
-  within 60 grep -q '"strict":true' "$dir/data$n/raft/identity" || fail "server $n has no cluster id"
+  within 60 grep -q '"strict":true' "$dir/data$n/raft/identity" || fail "server $n has no cluster ID"
 done
 kill "${writers[@]}"; writers=()
 
@@ -71,10 +71,10 @@ sort "$dir"/acknowledged* >"$dir/acknowledged"
 for n in 2 3 4 5; do
   curl -sf "http://127.0.0.$n:8500/v1/kv/load/?keys" | tr -d '[]" ' | tr ',' '\n' | sort >"$dir/found"
   lost=$(comm -23 "$dir/acknowledged" "$dir/found" | wc -l)
-  [ "$lost" = 0 ] || fail "$lost of $(wc -l <"$dir/acknowledged") acknowledged keys are not at agent $n"
+  [ "$lost" = 0 ] || fail "$lost of $(wc -l <"$dir/acknowledged") acknowledged keys are missing on agent $n"
 done
 
 agent "$old" 6
 sleep 5
 if put 6 old yes; then fail "an older server joined after the upgrade"; fi
-echo "ok: $(wc -l <"$dir/acknowledged") acknowledged keys, none lost; an older server is refused"
+echo "ok: $(wc -l <"$dir/acknowledged") acknowledged keys, none lost; an older server was rejected"

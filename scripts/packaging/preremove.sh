@@ -1,6 +1,6 @@
 #!/bin/sh
 # usage: run by the package manager before removal (not before an upgrade): stops the agent.
-# deb passes "remove", rpm the number of versions that stay, and apk the version that is removed.
+# deb passes "remove", rpm passes the number of remaining versions, and apk passes the version being removed.
 set -e
 case "${1:-}" in
   remove|0|*.*)

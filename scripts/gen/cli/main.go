@@ -53,7 +53,7 @@ func newRootCommand() *cobra.Command {
 
 func writePages(dir string) error {
 	if err := os.MkdirAll(dir, 0o755); err != nil {
-		return fmt.Errorf("make directory: %w", err)
+		return fmt.Errorf("create directory: %w", err)
 	}
 	if err := removePages(dir); err != nil {
 		return err
@@ -70,7 +70,7 @@ func writePages(dir string) error {
 // reproducible.
 func writeManPages(dir string) error {
 	if err := os.MkdirAll(dir, 0o755); err != nil {
-		return fmt.Errorf("make directory: %w", err)
+		return fmt.Errorf("create directory: %w", err)
 	}
 	var visit func(c *cobra.Command) error
 	visit = func(c *cobra.Command) error {
@@ -93,7 +93,7 @@ func writeManPages(dir string) error {
 // writeCompletions writes the scripts under the names that shells expect.
 func writeCompletions(dir string) error {
 	if err := os.MkdirAll(dir, 0o755); err != nil {
-		return fmt.Errorf("make directory: %w", err)
+		return fmt.Errorf("create directory: %w", err)
 	}
 	root := newRootCommand()
 	for name, script := range map[string]func(io.Writer) error{
@@ -103,7 +103,7 @@ func writeCompletions(dir string) error {
 	} {
 		var b bytes.Buffer
 		if err := script(&b); err != nil {
-			return fmt.Errorf("make %s: %w", name, err)
+			return fmt.Errorf("generate %s: %w", name, err)
 		}
 		if err := os.WriteFile(filepath.Join(dir, name), b.Bytes(), 0o644); err != nil {
 			return fmt.Errorf("write completion: %w", err)

@@ -63,14 +63,14 @@ func renderCommandPage(c *cobra.Command) string {
 			break
 		}
 		if group.Name == "Global Options" {
-			b.WriteString("\nOptions of all commands: [global options](README.md#global-options).\n")
+			b.WriteString("\nSee also the [global options](README.md#global-options), which apply to every command.\n")
 			continue
 		}
 		fmt.Fprintf(&b, "\n## %s\n\n", group.Name)
 		if group.Name != "Command Options" {
-			b.WriteString("Their variables and defaults: [environment](environment.md).\n\n")
+			b.WriteString("You can also set these flags with [environment variables](environment.md).\n\n")
 		}
-		b.WriteString("| option | meaning | default |\n|---|---|---|\n")
+		b.WriteString("| Flag | Description | Default |\n|---|---|---|\n")
 		group.Flags.VisitAll(func(f *pflag.Flag) { b.WriteString(formatFlagRow(f)) })
 	}
 	return b.String()
@@ -135,55 +135,47 @@ func renderIndexPage(root *cobra.Command) string {
 		}
 	}
 	list(root, 0)
-	b.WriteString("\n## Global options\n\n| option | meaning | default |\n|---|---|---|\n")
+	b.WriteString("\n## Global options\n\n| Flag | Description | Default |\n|---|---|---|\n")
 	root.PersistentFlags().VisitAll(func(f *pflag.Flag) { b.WriteString(formatFlagRow(f)) })
 	b.WriteString(conventions)
 	return b.String()
 }
 
-const conventions = `
-See also: [environment](environment.md), [exit codes](exit-codes.md).
-
-## Conventions
-
-- Long options have one dash or two: ` + "`-recurse` and `--recurse`" + ` are the same. They may stand
-  before the command and after its arguments, except where data follows (` + "`kv put`" + `).
-  A value may begin with a dash: ` + "`-token -abc`" + `. ` + "`--`" + ` ends the options. Boolean options
-  take a value only with ` + "`=`" + `.
-- Results go to standard output, everything else to standard error. Text is the
-  same on a terminal and in a pipe; errors are red on a terminal unless ` + "`NO_COLOR`" + ` is
-  set.
-- Every listing supports all formats of ` + "`-o`" + ` (` + "`-format`" + ` is the same): ` + "`table`, `wide`, `json`, `yaml`,\n  `jsonl`, `name`, `go-template=TEMPLATE` and `go-template-file=FILE`" + `; the default is the text
-  of Consul's command. JSON and YAML have the structure of the HTTP API's response. Errors are
-  then a JSON object on standard error.
-- Data arguments are the data itself, ` + "`@FILE`, or `-`" + ` for standard input.
-- An error message contains the agent's address, the source of that address and a
-  suggestion. "Outcome unknown" means that a write was sent and may have been applied: read
-  the data before you repeat it.
-
-## Differences from Consul
-
-Commands, options, texts and exit codes are those of Consul, except:
-
-- ` + "`version`" + ` starts with this program's version (` + "`ctl v0.1.0`" + `); the version of Consul it is
-  compatible with is on a separate line.
-- ` + "`-o` and `-format`" + ` work for all listings and support more formats.
-- ` + "`kv delete -recurse`" + ` requires a prefix; use ` + "`\"\"`" + ` to delete all keys.
-- ` + "`kv put -base64` and `kv import`" + ` check all data before they write anything.
-- ` + "`kv import -prefix`" + ` prepends the prefix, followed by ` + "`/`" + ` if it does not end with one, and keeps
-  the rest of the key unchanged.
-- ` + "`kv import`" + ` lists the first 10 keys and counts the others; ` + "`-v`" + ` lists all.
-- Options may stand before the command and after its arguments.
-`
+const conventions = "\nSee also: [environment variables](environment.md), [exit codes](exit-codes.md).\n\n## Conventions\n\n- Long " +
+	"flags accept one or two dashes, so `-recurse` and `--recurse` are equivalent. Flags can appear\n" +
+	"  before the command or after its arguments, except where the command expects data (`kv put`).\n" +
+	"  A flag value can start with a dash, as in `-token -abc`. Use `--` to mark the end of the flags.\n" +
+	"  To pass a value to a Boolean flag, use `=`.\n" +
+	"- Results go to stdout, and all other output goes to stderr. The text is the same in a terminal\n" +
+	"  and in a pipe. In a terminal, errors are shown in red unless `NO_COLOR` is set.\n" +
+	"- Every list command supports all `-o` (or `-format`) output formats: `table`, `wide`, `json`, `yaml`,\n" +
+	"  `jsonl`, `name`, `go-template=TEMPLATE` and `go-template-file=FILE`. The default output matches\n" +
+	"  the equivalent Consul command. JSON and YAML output has the same structure as the HTTP API\n" +
+	"  response, and errors are written to stderr as a JSON object.\n" +
+	"- You can pass data inline, from a file with `@FILE`, or from stdin with `-`.\n" +
+	"- Error messages include the agent address, where that address was configured, and a suggested\n" +
+	"  fix. \"Outcome unknown\" means that a write was sent and may have been applied. Check the current\n" +
+	"  data before you retry.\n\n" +
+	"## Differences from Consul\n\n" +
+	"Commands, flags, output and exit codes are Consul-compatible, with these exceptions:\n\n" +
+	"- `version` prints the ctl version first (`ctl v0.1.0`), and the compatible Consul version on a\n" +
+	"  separate line.\n" +
+	"- `-o` and `-format` work with every list command and support more formats.\n" +
+	"- `kv delete -recurse` requires a prefix. Use `\"\"` to delete all keys.\n" +
+	"- `kv put -base64` and `kv import` validate all input before writing anything.\n" +
+	"- `kv import -prefix` prepends the prefix, adding a trailing `/` if needed, and leaves the rest of\n" +
+	"  the key unchanged.\n" +
+	"- `kv import` prints the first 10 keys and a count of the rest. Use `-v` to print them all.\n" +
+	"- Flags can appear before the command or after its arguments.\n"
 
 func renderEnvironmentPage() string {
 	var b strings.Builder
-	b.WriteString(pageHeading("Environment") + `Variables that configure how commands reach an agent. Order of precedence: option, ` + "`CTL_*`" + `
-variable, ` + "`CONSUL_*`" + ` variable, the [context](../../how-to/use-contexts.md) in use, default. An empty
-variable counts as not set. If several tokens have the same precedence, a file is used first, then
-a command; ` + "`--token \"\"`" + ` sends no token.
+	b.WriteString(pageHeading("Environment variables") + `These environment variables control how commands connect to an agent. The order of precedence is: flag, ` + "`CTL_*`" + `
+variable, ` + "`CONSUL_*`" + ` variable, the current [context](../../how-to/use-contexts.md), default. Empty
+variables are treated as unset. If several token sources have the same precedence, a token file is used first, then
+a token command. Pass ` + "`--token \"\"`" + ` to send no token.
 
-| option | variable | also read | meaning | default |
+| Flag | Variable | Consul variable | Description | Default |
 |---|---|---|---|---|
 `)
 	for _, s := range agentconn.Settings() {
@@ -200,7 +192,7 @@ a command; ` + "`--token \"\"`" + ` sends no token.
 		usage, _, _ := strings.Cut(strings.ReplaceAll(s.Usage, "`", ""), " (default")
 		b.WriteString(formatTableRow(flag, "`CTL_"+s.Env+"`", consul, usage, def))
 	}
-	b.WriteString("\nFor all commands:\n\n| variable | meaning |\n|---|---|\n")
+	b.WriteString("\nThe following variables apply to all commands:\n\n| Variable | Description |\n|---|---|\n")
 	for _, v := range cli.OtherVariables() {
 		b.WriteString(formatTableRow("`"+v.Name+"`", v.Meaning))
 	}
@@ -209,10 +201,12 @@ a command; ` + "`--token \"\"`" + ` sends no token.
 
 func renderExitCodesPage() string {
 	var b strings.Builder
-	b.WriteString(pageHeading("Exit codes") + "| code | meaning |\n|---|---|\n")
+	b.WriteString(pageHeading("Exit codes") + "| Code | Description |\n|---|---|\n")
 	for _, c := range cli.ExitCodes() {
 		b.WriteString(formatTableRow(fmt.Sprint(c.Code), c.Meaning))
 	}
-	b.WriteString("\nCodes marked detailed are used with `--exit-codes detailed` or `CTL_EXIT_CODES=detailed`, and\nalways by commands that Consul does not have.\n")
+	b.WriteString("\nTo enable the codes marked \"detailed\", pass `--exit-codes detailed` or set " +
+		"`CTL_EXIT_CODES=detailed`.\n" +
+		"Commands that have no Consul equivalent always use them.\n")
 	return b.String()
 }

@@ -21,8 +21,8 @@ func TestIdentifyLicense(t *testing.T) {
 		{"three clauses", "Redistribution and use in source and binary forms …\nNeither the name of X", "BSD-3-Clause", ""},
 		{"two clauses", "Redistribution and use in\nsource and binary forms …", "BSD-2-Clause", ""},
 		{"Mozilla, which mentions others", "Mozilla Public License, version 2.0 … GNU LESSER General Public License", "MPL-2.0", ""},
-		{"unknown", "Do what you like.", "", "not that of a known licence"},
-		{"copyleft", gpl, "", "not that of a known licence"},
+		{"unknown", "Do what you like.", "", "unrecognized license text"},
+		{"copyleft", gpl, "", "unrecognized license text"},
 		{"copyleft beside another licence", mit + gpl, "", "GNU GENERAL PUBLIC LICENSE"},
 		{"a licence with a later change", apache + " Business Source License", "", "Business Source License"},
 	} {
@@ -63,9 +63,9 @@ func TestRender(t *testing.T) {
 		t.Errorf("the text of two modules is included %d times, want once", n)
 	}
 	for name, bad := range map[string]module{
-		"no licence in its directory": {"x/d", "v1", at(map[string]string{"readme": "no"})},
-		"not that of a known licence": {"x/e", "v1", at(map[string]string{"LICENSE": gpl})},
-		"x/f":                         {"x/f", "v1", filepath.Join(t.TempDir(), "missing")},
+		"no license file found":     {"x/d", "v1", at(map[string]string{"readme": "no"})},
+		"unrecognized license text": {"x/e", "v1", at(map[string]string{"LICENSE": gpl})},
+		"x/f":                       {"x/f", "v1", filepath.Join(t.TempDir(), "missing")},
 	} {
 		if _, err := renderLicenseFile([]module{a, bad}); err == nil || !strings.Contains(err.Error(), name) {
 			t.Errorf("error %v, want %q", err, name)

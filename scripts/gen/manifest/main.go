@@ -103,15 +103,15 @@ func (g *generator) documentSchema() object {
 	}
 	return object{
 		"$schema":              "http://json-schema.org/draft-07/schema#",
-		"title":                "A document of ctl apply",
+		"title":                "ctl apply manifest",
 		"type":                 "object",
 		"required":             []string{"kind", "name"},
 		"additionalProperties": false,
 		"properties": object{
 			"$schema": object{"type": "string"},
-			"kind":    object{"enum": names, "description": "The kind of the object."},
-			"name":    object{"type": scalar, "description": "The name of the object."},
-			"spec":    object{"type": "object", "description": "The fields of the object."},
+			"kind":    object{"enum": names, "description": "Object kind."},
+			"name":    object{"type": scalar, "description": "Object name."},
+			"spec":    object{"type": "object", "description": "Object fields, which depend on the kind."},
 		},
 		"allOf":       specs,
 		"definitions": g.definitions,

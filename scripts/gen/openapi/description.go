@@ -85,7 +85,7 @@ func (d *description) parseTypeNameLine(_ int, line string) error {
 	name, goType, ok := strings.Cut(line, " = ")
 	goType, doc, _ := strings.Cut(goType, ": ")
 	if !ok || d.names[goType] != "" {
-		return fmt.Errorf("%q does not have the form NAME = TYPE, or repeats the type", line)
+		return fmt.Errorf("%q must have the form NAME = TYPE, and each type can be named only once", line)
 	}
 	d.names[goType] = name
 	if doc != "" {
@@ -98,7 +98,7 @@ func (d *description) parseTypeNameLine(_ int, line string) error {
 func (d *description) parseShapeLine(_ int, line string) error {
 	name, shape, ok := strings.Cut(line, " = ")
 	if !ok || d.shapes[name] != "" {
-		return fmt.Errorf("%q does not have the form TYPE = TYPE, or repeats the first one", line)
+		return fmt.Errorf("%q must have the form TYPE = TYPE, and each left-hand side can appear only once", line)
 	}
 	d.shapes[name] = shape
 	return nil
@@ -149,14 +149,14 @@ func (o *operation) parsePropertyLine(line string) error {
 		typ, doc, _ := strings.Cut(rest, " ")
 		typ, required := strings.CutSuffix(typ, "!")
 		if parameterTypes[typ] == nil || doc == "" {
-			return fmt.Errorf("%q does not have the form ?NAME TYPE DESCRIPTION with one of the types of parameters", line)
+			return fmt.Errorf("%q must have the form ?NAME TYPE DESCRIPTION, where TYPE is a known parameter type", line)
 		}
 		o.parameters = append(o.parameters, parameter{name: first[1:], typ: typ, doc: doc, required: required})
 	case len(first) == 3 && "300" <= first && first < "600":
 		parts := strings.Split(rest, " | ")
 		o.responses = append(o.responses, response{status: first, doc: parts[0], bodies: parts[1:]})
 	default:
-		return fmt.Errorf("%q is not a property of an operation", line)
+		return fmt.Errorf("unknown operation property %q", line)
 	}
 	return nil
 }
@@ -178,7 +178,7 @@ var parameterTypes = map[string]object{
 func readPermissions(file string) (map[string][]string, error) {
 	text, err := os.ReadFile(file)
 	if err != nil {
-		return nil, fmt.Errorf("read the rights: %w", err)
+		return nil, fmt.Errorf("read permissions: %w", err)
 	}
 	permissions := map[string][]string{}
 	for line := range strings.Lines(string(text)) {

@@ -33,9 +33,9 @@ func publicRoutes(all []httpapi.Route) map[string]*httpapi.Route {
 // mayBeEmpty marks responses that do not always have a body, which OpenAPI cannot express.
 const mayBeEmpty = "x-may-be-empty"
 
-const apiOverview = `The HTTP API of ctl, which is also that of Consul, version 1. What only ctl has is marked.
+const apiOverview = `The Consul-compatible HTTP API (v1) of ctl. Endpoints and parameters that are specific to ctl are marked as extensions.
 
-Any agent accepts any request, and forwards it if necessary. Errors are plain text. Parameters without a value, such as recurse, have an effect whatever their value is: leave them out instead of sending false. Durations have the form 10s or 5m.`
+You can send any request to any agent, which forwards it if necessary. Errors are returned as plain text. Flag parameters such as recurse take effect whenever they are present, regardless of their value, so omit them instead of sending false. Durations are written like 10s or 5m.`
 
 func (d *document) build() ([]byte, error) {
 	if err := d.checkRouteCoverage(); err != nil {
@@ -75,8 +75,8 @@ func (d *document) build() ([]byte, error) {
 			{"license", object{{"name", "Apache 2.0"}, {"identifier", "Apache-2.0"}}},
 		}},
 		{"servers", []object{
-			{{"url", "/"}, {"description", "the agent that has sent this document"}},
-			{{"url", "http://127.0.0.1:8500"}, {"description", "an agent on this machine"}},
+			{{"url", "/"}, {"description", "the agent that served this document"}},
+			{{"url", "http://127.0.0.1:8500"}, {"description", "the local agent"}},
 		}},
 		{"security", []object{{}, {{"token", []string{}}}, {{"bearer", []string{}}}}},
 		{"tags", tags},
@@ -94,17 +94,17 @@ func (d *document) checkRouteCoverage() error {
 			route := o.method + " " + o.pattern
 			described[route] = true
 			if d.routes[route] == nil {
-				problems = append(problems, fmt.Errorf("api.txt:%d: there is no route %s", o.line, route))
+				problems = append(problems, fmt.Errorf("api.txt:%d: unknown route %s", o.line, route))
 			}
 			if named[o.name] {
-				problems = append(problems, fmt.Errorf("api.txt:%d: another operation has the name %s", o.line, o.name))
+				problems = append(problems, fmt.Errorf("api.txt:%d: duplicate operation name %s", o.line, o.name))
 			}
 			named[o.name] = true
 		}
 	}
 	for _, route := range slices.Sorted(maps.Keys(d.routes)) {
 		if !described[route] {
-			problems = append(problems, fmt.Errorf("api.txt lacks the route %s", route))
+			problems = append(problems, fmt.Errorf("api.txt is missing route %s", route))
 		}
 	}
 	return errors.Join(problems...)
@@ -118,7 +118,7 @@ func (d *document) pathParameters(path string) (object, error) {
 	for _, m := range wildcard.FindAllStringSubmatch(path, -1) {
 		doc := d.description.wildcards[m[1]]
 		if doc == "" {
-			return nil, fmt.Errorf("api.txt lacks a line that describes {%s}", m[1])
+			return nil, fmt.Errorf("api.txt is missing a description of {%s}", m[1])
 		}
 		list = append(list, object{{"name", m[1]}, {"in", "path"}, {"required", true}, {"description", doc}, {"schema", object{{"type", "string"}}}})
 	}
@@ -167,7 +167,7 @@ func (d *document) renderOperation(s *section, o *operation) (object, error) {
 		responses = append(responses, member{a.status, response})
 	}
 	if len(responses) == 0 || responses[0].name != "200" {
-		return nil, errors.New(`there is no response: add "< TYPE" or "< nothing"`)
+		return nil, errors.New(`missing response; add "< TYPE" or "< nothing"`)
 	}
 	return append(built, member{"responses", append(responses, member{"default", componentRef("responses", "Error")})}), nil
 }
@@ -177,11 +177,11 @@ func (d *document) describePermissions(o *operation) string {
 	permissions, ok := d.permissions[o.method+" "+o.pattern]
 	switch {
 	case !ok || len(permissions) == 0:
-		return "Requires no right."
+		return "No ACL permission is required."
 	case len(permissions) == 1:
 		return "Requires " + permissions[0] + "."
 	default:
-		return "Requires, depending on the object, " + strings.Join(permissions[:len(permissions)-1], ", ") + " or " + permissions[len(permissions)-1] + "."
+		return "Depending on the object, requires " + strings.Join(permissions[:len(permissions)-1], ", ") + " or " + permissions[len(permissions)-1] + "."
 	}
 }
 
@@ -286,7 +286,7 @@ func (d *document) renderSchemas() (object, error) {
 	}
 	for goType, name := range d.names {
 		if c := d.types.components[name]; c == nil {
-			return nil, fmt.Errorf("api.txt has a name for %s, which no operation uses", goType)
+			return nil, fmt.Errorf("api.txt defines a name for %s, but no operation uses that type", goType)
 		}
 	}
 	return all, nil
@@ -299,23 +299,24 @@ func sharedComponents() object {
 	}
 	return object{
 		{"securitySchemes", object{
-			{"token", object{{"type", "apiKey"}, {"in", "header"}, {"name", "X-Consul-Token"}, {"description", "the secret ID of a token"}}},
-			{"bearer", object{{"type", "http"}, {"scheme", "bearer"}, {"description", "the same in the header Authorization"}}},
+			{"token", object{{"type", "apiKey"}, {"in", "header"}, {"name", "X-Consul-Token"}, {"description", "the SecretID of an ACL token"}}},
+			{"bearer", object{{"type", "http"}, {"scheme", "bearer"}, {"description", "the SecretID of an ACL token, sent in the Authorization header"}}},
 		}},
 		{"parameters", object{
-			query("dc", "string", "the datacenter; that of the agent without it"),
-			query("stale", "flag", "any server may answer, also without a leader; the data may be old"),
-			query("consistent", "flag", "the leader confirms that it leads before it answers"),
-			query("cached", "flag", "the agent may answer from memory"),
-			query("index", "uint64", "wait until the index of the response is above this one"),
-			query("wait", "duration", "with index: the maximum time of the wait, up to 10m; 5m without it"),
+			query("dc", "string", "the datacenter to query; defaults to the agent's datacenter"),
+			query("stale", "flag", "allow any server to respond, even when there is no leader; the data may be stale"),
+			query("consistent", "flag", "require the leader to confirm its leadership before responding"),
+			query("cached", "flag", "allow the agent to respond from its cache"),
+			query("index", "uint64", "block until the response index is greater than this value"),
+			query("wait", "duration", "maximum time to block when index is set; defaults to 5m, up to 10m"),
 		}},
 		{"headers", object{
-			{"Index", object{{"description", "the index of the data: the parameter index waits until it is higher"}, {"schema", parameterTypes["uint64"]}}},
+			{"Index", object{{"description", "the current index of the data; pass it as the index parameter to block until the data changes"}, {"schema", parameterTypes["uint64"]}}},
 		}},
 		{"responses", object{
 			{"Error", object{
-				{"description", "The reason for the failure. Status 400: invalid request; 403: a missing right; 404: there is no such object; 429: too many requests; 500: invalid request, or no leader; 503: the outcome of a write may be unknown."},
+				{"description", "An error message. Status codes: 400 invalid request; 403 permission denied; 404 not found; " +
+					"429 too many requests; 500 invalid request or no leader; 503 unavailable (the outcome of a write may be unknown)."},
 				{"content", object{{"text/plain", object{{"schema", object{{"type", "string"}}}}}}},
 			}},
 		}},

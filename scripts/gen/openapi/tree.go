@@ -74,7 +74,7 @@ func (t *packageIndex) lookupType(name string) (types.Type, error) {
 	pkg, typ, _ := strings.Cut(name, ".")
 	paths := t.byName[pkg]
 	if len(paths) != 1 {
-		return nil, fmt.Errorf("%s: there are %d packages with the name %q", name, len(paths), pkg)
+		return nil, fmt.Errorf("%s: found %d packages named %q, expected 1", name, len(paths), pkg)
 	}
 	p, err := t.typeCheckPackage(paths[0])
 	if err != nil {

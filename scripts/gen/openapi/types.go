@@ -126,7 +126,7 @@ func (s *typeSet) resolveTypeExpr(e ast.Expr) (types.Type, error) {
 		}
 		return types.NewStruct(fields, nil), nil
 	}
-	return nil, fmt.Errorf("%s is no type", types.ExprString(e))
+	return nil, fmt.Errorf("%s is not a type", types.ExprString(e))
 }
 
 // schemaForType returns the schema of a type. owner is the name of the field, such as "catalog.Node.Meta", or "".
@@ -154,7 +154,7 @@ func (s *typeSet) schemaForType(t types.Type, owner string) (*schema, error) {
 	case *types.Basic:
 		return basicTypeSchema(t)
 	}
-	return nil, fmt.Errorf("%s: %s has no JSON", owner, t)
+	return nil, fmt.Errorf("%s: %s cannot be represented in JSON", owner, t)
 }
 
 // elementSchema returns the schema of the elements of a list or map. Pointers in fields are never nil; only the types
@@ -193,7 +193,7 @@ func basicTypeSchema(t *types.Basic) (*schema, error) {
 	case info&types.IsInteger != 0:
 		return &schema{basic: object{{"type", "integer"}}}, nil
 	}
-	return nil, fmt.Errorf("%s has no JSON", t)
+	return nil, fmt.Errorf("%s cannot be represented in JSON", t)
 }
 
 // typeName returns the name of a type, such as "catalog.Node".
@@ -409,7 +409,7 @@ func (s *typeSet) embeddedProperties(t types.Type) ([]property, error) {
 	}
 	fields, ok := t.Underlying().(*types.Struct)
 	if !ok {
-		return nil, fmt.Errorf("%s is embedded and no struct", t)
+		return nil, fmt.Errorf("embedded type %s is not a struct", t)
 	}
 	members, err := s.structProperties(fields, owner)
 	for i := range members {

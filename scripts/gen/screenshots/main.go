@@ -30,11 +30,11 @@ type screenshot struct {
 var screenshots = []screenshot{
 	{"overview", "overview", []string{"?orders", "g"}},
 	{"services", "services", []string{"?orders", "?recommendations", "g"}},
-	{"check", "services/orders/app1/orders", []string{"?orders answers", "Enter", "?hint"}},
+	{"check", "services/orders/app1/orders", []string{"?orders health", "Enter", "?hint"}},
 	{"keys", "kv/config/orders/pool_size", []string{"?pool_size", "?50"}},
 	{"sessions", "sessions", []string{"?stocktaking", "?newsletter", "", "u", "?Break lock"}},
 	{"mesh", "mesh", []string{"?payments", "?service-defaults", "g"}},
-	{"past", "overview", []string{"?orders", "", "<", "?returns to now", "<"}},
+	{"past", "overview", []string{"?orders", "", "<", "?go live", "<"}},
 }
 
 // size is the size of a terminal.
@@ -57,11 +57,11 @@ func main() {
 }
 
 func run(ctx context.Context) (err error) {
-	ctl := flag.String("ctl", "ctl", "program to draw")
-	only := flag.String("only", "", "name of the only page to draw")
+	ctl := flag.String("ctl", "ctl", "path to the ctl binary")
+	only := flag.String("only", "", "capture only the screenshot with this name")
 	flag.Parse()
 	if flag.NArg() != 1 {
-		return errors.New("usage: pictures [-ctl PROGRAM] DIRECTORY")
+		return errors.New("usage: screenshots [-ctl BINARY] DIRECTORY")
 	}
 	binary, err := exec.LookPath(*ctl)
 	if err != nil {
@@ -88,7 +88,7 @@ func run(ctx context.Context) (err error) {
 				t := terminal{dir: dir, name: name, size: s, theme: th}
 				screen, err := t.captureScreen(ctx, binary, p)
 				if err != nil {
-					return fmt.Errorf("draw %s: %w", p.name, err)
+					return fmt.Errorf("capture %s: %w", p.name, err)
 				}
 				if err := os.WriteFile(filepath.Join(flag.Arg(0), name+".svg"), []byte(renderSVG("ctl dash: "+p.name, screen, s, th)), 0o644); err != nil {
 					return err
@@ -158,7 +158,7 @@ func (t *terminal) waitUntilStable(ctx context.Context) error {
 			last, since = maskDigits(screen), time.Now()
 		}
 		return time.Since(since) > 700*time.Millisecond
-	}, "the end of changes")
+	}, "a stable screen")
 }
 
 // maskDigits replaces digits, which change every second, by zeros.
@@ -180,7 +180,7 @@ func (t *terminal) waitForScreen(ctx context.Context, wanted func(screen string)
 		screen, err := t.runTmux(ctx, "capture-pane", "-p")
 		switch {
 		case ctx.Err() != nil:
-			return fmt.Errorf("the terminal does not show %s but\n%s", what, last)
+			return fmt.Errorf("timed out waiting for %s; the terminal shows:\n%s", what, last)
 		case err != nil:
 			return err
 		case wanted(screen):

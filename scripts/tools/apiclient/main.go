@@ -40,14 +40,14 @@ func run(address string) error {
 		return err
 	}
 	if registered.StatusCode() != 200 {
-		return fmt.Errorf("the agent refuses the service: %s", registered.Body)
+		return fmt.Errorf("failed to register the service: %s", registered.Body)
 	}
 	found, err := client.ListServiceHealthWithResponse(ctx, name, &ListServiceHealthParams{Tag: &tags})
 	if err != nil {
 		return err
 	}
 	if found.JSON200 == nil || len(*found.JSON200) != 1 {
-		return fmt.Errorf("the catalog has not the one instance: %s", found.Body)
+		return fmt.Errorf("expected exactly one instance in the catalog: %s", found.Body)
 	}
 	index := found.Headers200.XConsulIndex
 	if index == nil {
@@ -59,7 +59,7 @@ func run(address string) error {
 		return err
 	}
 	if again.JSON200 == nil {
-		return fmt.Errorf("the blocking read fails: %s", again.Body)
+		return fmt.Errorf("blocking query failed: %s", again.Body)
 	}
 	service := (*found.JSON200)[0].Service
 	if service.Port == nil {
@@ -78,14 +78,14 @@ func roundTripKey(ctx context.Context, client *ClientWithResponses) error {
 		return err
 	}
 	if written.JSON200 == nil || !*written.JSON200 {
-		return fmt.Errorf("the key is not written: %s", written.Body)
+		return fmt.Errorf("failed to write the key: %s", written.Body)
 	}
 	read, err := client.ReadKeyWithResponse(ctx, "app/", &ReadKeyParams{Recurse: &recurse})
 	if err != nil {
 		return err
 	}
 	if read.JSON200 == nil {
-		return fmt.Errorf("the key is not read: %s", read.Body)
+		return fmt.Errorf("failed to read the key: %s", read.Body)
 	}
 	entries, err := read.JSON200.AsKVEntries()
 	if err != nil {

@@ -170,7 +170,7 @@ func TestPush(t *testing.T) {
 func TestInvalidArguments(t *testing.T) {
 	t.Parallel()
 	for _, tt := range []struct{ binaries, push, want string }{
-		{t.TempDir(), "", "has no ARCHITECTURE/ctl: `make image` builds it"},
+		{t.TempDir(), "", "; run `make image` to build it"},
 		{fakeBinaries(t), "registry.example.com/ctl", "write REGISTRY/NAME:VERSION"},
 	} {
 		if err := writeImages(tt.binaries, t.TempDir(), tt.push, rel); err == nil || !strings.Contains(err.Error(), tt.want) {

@@ -21,13 +21,13 @@ import (
 )
 
 func main() {
-	binaries := flag.String("programs", "", "`directory` of the programs")
-	out := flag.String("out", ".", "`directory` of the archives")
-	push := flag.String("push", "", "`name` to upload the image under")
+	binaries := flag.String("programs", "", "`directory` containing the binaries")
+	out := flag.String("out", ".", "`directory` to write the image archives to")
+	push := flag.String("push", "", "image `name` to push to")
 	rel := release{Licenses: "../.."}
-	flag.StringVar(&rel.Version, "version", "dev", "`version` of the programs")
-	flag.StringVar(&rel.Commit, "commit", "", "`commit` of the sources")
-	flag.Func("date", "`time` of the commit, such as 2026-12-24T12:00:00Z", func(text string) (err error) {
+	flag.StringVar(&rel.Version, "version", "dev", "release `version`")
+	flag.StringVar(&rel.Commit, "commit", "", "source `commit`")
+	flag.Func("date", "commit `time`, such as 2026-12-24T12:00:00Z", func(text string) (err error) {
 		if text != "" { // the sources may come without git
 			rel.Date, err = time.Parse(time.RFC3339, text)
 		}
@@ -53,7 +53,7 @@ func writeImages(binaries, out, push string, rel release) error {
 		return err
 	}
 	if len(dirs) == 0 {
-		return fmt.Errorf("%s has no ARCHITECTURE/ctl: `make image` builds it", binaries)
+		return fmt.Errorf("ARCHITECTURE/ctl not found in %s; run `make image` to build it", binaries)
 	}
 	var built []platformImage
 	for _, dir := range dirs {
@@ -73,7 +73,7 @@ func writeImages(binaries, out, push string, rel release) error {
 		return nil
 	}
 	if err := remote.WriteIndex(to, multiArchIndex(built...), remote.WithAuthFromKeychain(authn.DefaultKeychain)); err != nil {
-		return fmt.Errorf("upload to %s: %w", to, err)
+		return fmt.Errorf("push to %s: %w", to, err)
 	}
 	fmt.Println(to)
 	return nil

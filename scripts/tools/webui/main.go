@@ -24,7 +24,7 @@ const (
 )
 
 func main() {
-	address := flag.String("serve", "", "serve the UI at this `address`, built again for each load")
+	address := flag.String("serve", "", "serve the UI at this `address`, rebuilding it on every page load")
 	agent := flag.String("agent", "http://127.0.0.1:8500", "`URL` of the agent for -serve")
 	dc := flag.String("dc", "dc1", "`name` of the agent's datacenter for -serve")
 	tests := flag.Bool("tests", false, "print the tests as a script")

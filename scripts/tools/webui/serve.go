@@ -49,6 +49,6 @@ func serveUI(address, agent, dc string) error {
 		w.Header().Set("Content-Type", "text/html; charset=utf-8")
 		_, _ = strings.NewReplacer("{{BASE}}", base, "{{API}}", "../v1/", "{{DC}}", dc, "{{DASHBOARDS}}", "{}").WriteString(w, string(files["page.html"]))
 	})
-	log.Printf("the UI is at http://%s/ui/", address)
+	log.Printf("serving the UI at http://%s/ui/", address)
 	return http.ListenAndServe(address, nil)
 }
