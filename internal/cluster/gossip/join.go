@@ -40,7 +40,7 @@ type joiner struct {
 	log       *slog.Logger
 
 	active     atomic.Int64  // number of joins in progress
-	exchanging chan struct{} // buffer of one; full during a push/pull
+	exchanging chan struct{} // buffer of one; full during a push/pull and during a leave
 }
 
 // joinReport is the outcome of one attempt to join a list of addresses.

@@ -17,8 +17,8 @@ import (
 const firstContactTimeout = 5 * time.Second
 
 // Leave announces that this agent is leaving the pool permanently, and waits until the other members know. Once that
-// has begun, ctx does not cancel it: it takes LeavePropagateDelay and up to 5 s for each of two messages. The caller
-// then only has to stop the pool. Leaving twice is not an error.
+// has begun, ctx does not cancel it: it waits for a push/pull in progress, and takes LeavePropagateDelay and up to 5 s
+// for each of two messages. The caller then only has to stop the pool. Leaving twice is not an error.
 //
 // Shortly after startup, Leave first waits up to 5 s for contact with the other members, because they ignore messages
 // older than those they know from before the restart.
@@ -43,6 +43,10 @@ func (p *Pool) Leave(ctx context.Context) error {
 	if p.cfg.Dir == "" && !p.members.anyOtherAlive() {
 		return nil // there is no member to inform and no snapshot to write
 	}
+	// Serf announces a join at the end of each push/pull that this agent starts. One that overlapped the leave would
+	// override it, and all members would consider this agent failed.
+	p.joiner.exchanging <- struct{}{}
+	defer func() { <-p.joiner.exchanging }()
 	if err := s.Leave(); err != nil {
 		return fmt.Errorf("leave %s gossip: %w", p.cfg.Kind, err)
 	}

@@ -31,3 +31,24 @@ func TestPruneReachesAllAgents(t *testing.T) {
 		}
 	})
 }
+
+// TestLeaveDuringPushPull leaves at various moments after a server has started, while it exchanges member lists with
+// the other servers.
+func TestLeaveDuringPushPull(t *testing.T) {
+	for after := 25 * time.Millisecond; after < 500*time.Millisecond; after += 50 * time.Millisecond {
+		t.Run(after.String(), func(t *testing.T) {
+			withTestNetwork(t, func(t *testing.T, l *testNetwork) {
+				a, b := l.startAgent(l.serverConfig(1, "")), l.startAgent(l.serverConfig(2, ""))
+				b.mustJoin(a)
+				l.delay = 100 * time.Millisecond
+				c := l.startAgent(l.serverConfig(3, "")).retryJoinAddrs(t, "127.0.0.1")
+				time.Sleep(after)
+				if err := c.Leave(t.Context()); err != nil {
+					t.Fatal(err)
+				}
+				c.kill()
+				waitForStatuses(t, 2*time.Minute, "node-1=alive node-2=alive node-3=left", a, b)
+			})
+		})
+	}
+}
