@@ -7,5 +7,5 @@
 // because a server is probed once per interval however large the cluster is. Instead of other members gossiping about a
 // new one, the new member sends the same number of messages itself.
 //
-// docs/explanation/large-clusters.md compares the results with a model.
+// docs/development/benchmarks.md compares the results with a model.
 package fleet

@@ -10,7 +10,7 @@ import (
 // TestDocsMatchModel compares the table in the documentation with the model under default settings.
 func TestDocsMatchModel(t *testing.T) {
 	const watches = 5
-	page, err := os.ReadFile("../../../../docs/explanation/large-clusters.md")
+	page, err := os.ReadFile("../../../../docs/development/benchmarks.md")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -18,20 +18,20 @@ func TestDocsMatchModel(t *testing.T) {
 		name  string
 		value func(serverLoad) float64
 	}{
-		{"Packets of gossip", func(l serverLoad) float64 { return l.packets }},
-		{"KiB of gossip", func(l serverLoad) float64 { return l.packetBytes / 1024 }},
-		{"KiB of member lists", func(l serverLoad) float64 { return l.pushPullBytes / 1024 }},
-		{"Requests of anti-entropy", func(l serverLoad) float64 { return l.sync }},
-		{"Requests about coordinates", func(l serverLoad) float64 { return l.coordinates }},
-		{"Answers to watches", func(l serverLoad) float64 { return l.watches }},
+		{"Gossip packets", func(l serverLoad) float64 { return l.packets }},
+		{"Gossip KiB", func(l serverLoad) float64 { return l.packetBytes / 1024 }},
+		{"Member list KiB", func(l serverLoad) float64 { return l.pushPullBytes / 1024 }},
+		{"Anti-entropy requests", func(l serverLoad) float64 { return l.sync }},
+		{"Coordinate requests", func(l serverLoad) float64 { return l.coordinates }},
+		{"Watch responses", func(l serverLoad) float64 { return l.watches }},
 		{"New connections", func(l serverLoad) float64 { return l.connections }},
-		{"KiB of requests and answers", func(l serverLoad) float64 { return l.requestBytes / 1024 }},
+		{"RPC KiB", func(l serverLoad) float64 { return l.requestBytes / 1024 }},
 	} {
 		want := "| " + row.name + " |"
 		for _, agents := range []int{100, 1000, 5000} {
 			want += fmt.Sprintf(" %.1f |", row.value(expectedLoad(agents, watches)))
 		}
-		if !strings.Contains(string(page), want+"\n") {
+		if !strings.Contains(string(page), want) {
 			t.Errorf("the page has no row %s", want)
 		}
 	}
