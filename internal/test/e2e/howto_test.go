@@ -86,8 +86,8 @@ var chapters = []chapter{
 	{"rolling-upgrades.md", "Clients", func(s *howToCluster) { s.startServers(3); s.startClient() }, serverNames(1, 2, 3)},
 	{"rolling-upgrades.md", "Check that all are upgraded", func(s *howToCluster) { s.startServers(3) }, serverNames(1, 2, 3)},
 
-	{"encrypt-gossip.md", "", func(s *howToCluster) { s.installConfig(3, serverNames(1, 2, 3)...); s.configureGossipKey(3) }, serverNames(1, 2, 3)},
-	{"encrypt-gossip.md", "A cluster that runs without a key", func(s *howToCluster) { s.startServers(3) }, serverNames(1, 2, 3)},
+	{"encrypt-gossip.md", "Enable encryption in a new cluster", func(s *howToCluster) { s.installConfig(3, serverNames(1, 2, 3)...); s.configureGossipKey(3) }, serverNames(1, 2, 3)},
+	{"encrypt-gossip.md", "Enable encryption in a running cluster", func(s *howToCluster) { s.startServers(3) }, serverNames(1, 2, 3)},
 	{"rotate-the-gossip-key.md", "", func(s *howToCluster) { s.configureGossipKey(3); s.startServers(3) }, serverNames(1, 2, 3)},
 }
 
