@@ -138,7 +138,7 @@ func diagnoseUpstreamConfig(c *Connection, from *serviceInstances) Step {
 	s := Step{Check: CheckUpstream, OK: true}
 	switch {
 	case c.Proxies > 0 && c.Address != "":
-		s.Text = c.From + " reaches " + name + " at " + c.Address + "through a proxy upstream"
+		s.Text = c.From + " reaches " + name + " at " + c.Address + " through a proxy upstream"
 	case c.Proxies > 0:
 		s.Text = fmt.Sprintf("%d of %d %s proxies have %s as an upstream", c.Proxies, len(from.proxies), c.From, name)
 	case from.native:
