@@ -124,7 +124,7 @@ func (m *Migration) diffObjectGroup(ctx context.Context, p *objectGroup) (*compa
 	}
 	for _, o := range irreplaceable {
 		if id := objectKey(o.Kind, o.Name); wanted[id] != nil {
-			m.reportSkippedOnce(Leave, o.Kind, o.Name, reasonNameConflict+"and cannot be replaced: "+o.Reason)
+			m.reportSkippedOnce(Leave, o.Kind, o.Name, reasonNameConflict+" and cannot be replaced: "+o.Reason)
 			delete(wanted, id)
 			skipped[id] = true
 		}

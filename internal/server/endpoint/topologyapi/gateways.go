@@ -76,7 +76,7 @@ func (r *topologyReader) diagnoseLocalMeshGateways() ([]Step, error) {
 	all, err := r.readInstances(catalog.Target{Gateways: true})
 	s := Step{Check: CheckGateway}
 	if len(all) == 0 {
-		s.Text, s.Command = "this traffic requires a mesh gateway, but datacenter "+r.datacenter+"has none", shellquote.FormatCommand("connect proxy -gateway=mesh -register")
+		s.Text, s.Command = "this traffic requires a mesh gateway, but datacenter "+r.datacenter+" has none", shellquote.FormatCommand("connect proxy -gateway=mesh -register")
 		return []Step{s}, err
 	}
 	return []Step{diagnoseGatewayHealth(all, "mesh gateway", "datacenter "+r.datacenter)}, err
@@ -159,7 +159,7 @@ func (r *topologyReader) diagnoseExternalService(c *Connection, to *serviceInsta
 	if len(to.endpoints) == 0 {
 		return []Step{{
 			Check:   CheckGateway,
-			Text:    "terminating gateway " + to.terminatingGateways[0] + "for " + c.To + "is not registered",
+			Text:    "terminating gateway " + to.terminatingGateways[0] + " for " + c.To + " is not registered",
 			Command: shellquote.FormatCommand("connect proxy -gateway=terminating -register -service=" + shellquote.Quote(to.terminatingGateways[0])),
 		}}, nil
 	}

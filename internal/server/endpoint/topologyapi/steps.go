@@ -183,7 +183,7 @@ func diagnoseIntention(c *Connection, i *intention.Intention, native bool) Step 
 	if i != nil && c.Result != ResultDeny && i.IsL7() {
 		tokens := intention.JWTProviderNames([]intention.Intention{*i})
 		if len(tokens) > 0 && c.Intention != nil {
-			verb += "and requires a JWT from " + strings.Join(tokens, " or ")
+			verb += " and requires a JWT from " + strings.Join(tokens, " or ")
 		}
 		if !native || len(tokens) > 0 {
 			verb += "; only Envoy can enforce this, so the built-in proxy rejects all connections"
