@@ -469,7 +469,7 @@ func (a *agent) checkDeletedTokensStopWatches() {
 			next = "index=" + header.Get("X-Consul-Index")
 			return first.status == http.StatusOK
 		}) {
-			a.Fatalf("%s: the token has no rights", path)
+			a.Fatalf("%s: the token has no permissions", path)
 		}
 		result := make(chan response, 1)
 		received[path] = result
@@ -572,17 +572,21 @@ func boolToInt(permitted bool) int {
 }
 
 // pageHeader is the beginning of the reference page.
-const pageHeader = `# Rights of requests
+const pageHeader = `# ACL permissions
 
-With [access control](../how-to/acls.md), a request needs these rights. This page is generated from a test that
-sends each request to agents with and without them.
+This page lists the permissions that each HTTP API request requires when [ACLs](../how-to/acls.md) are enabled. Use it
+to write policies or troubleshoot a 403. Every row is tested against running agents.
 
-The agent is n1, with the service web and the check disk. The node ext has the service db. A right such as service:read web
-is given by a rule for the name, ` + "`service \"web\" { policy = \"read\" }`" + `, or for its beginning, ` + "`service_prefix \"w\" { policy = \"read\" }`" + `;
-operator:read by ` + "`operator = \"read\"`" + `; intention:write db by the member ` + "`intentions = \"write\"`" + ` of the rule for the service db. A right
-to write includes those to list and read.
+In the examples, agent n1 has the service web and the check disk, and node ext has the service db. Write access includes
+list and read access. "Filtered" means that the response omits data that the token cannot read.
 
-| Request | Rights | Without them |
+| Permission | Policy rule |
+| --- | --- |
+| service:read web | ` + "`service \"web\" { policy = \"read\" }`" + ` or ` + "`service_prefix \"w\" { policy = \"read\" }`" + ` |
+| operator:read | ` + "`operator = \"read\"`" + ` |
+| intention:write db | ` + "`service \"db\" { policy = \"read\" intentions = \"write\" }`" + ` |
+
+| Request | Required permissions | If missing |
 | --- | --- | --- |
 `
 
@@ -594,8 +598,11 @@ func TestPage(t *testing.T) {
 		switch {
 		case r.requiredText == "none":
 			without = ""
-		case r.wantText != "" && r.wantText != exitMarker:
-			without = "left out"
+		case r.wantText == "" || r.wantText == exitMarker:
+		case r.method == http.MethodGet || strings.Contains(r.body, `"Verb":"get"`):
+			without = "filtered"
+		default:
+			without = "operation fails"
 		}
 		written := strings.NewReplacer(" & ", "` and `", " / ", "` or `").Replace(r.requiredText)
 		text += fmt.Sprintf("| `%s` | `%s` | %s |\n", r, written, without)
