@@ -144,35 +144,31 @@ func formatOutcome(warnings []config.Warning, err error) string {
 	if problems, ok := errors.AsType[config.Problems](err); ok {
 		for _, p := range problems {
 			what, _, _ := strings.Cut(p.What, ",")
-			parts = append(parts, "refused: `"+p.Key+"` "+what)
+			parts = append(parts, "rejected: `"+p.Key+"` "+what)
 		}
 	}
-	var idle, old, advice []string
+	var ignored, deprecated, advisory []string
 	for _, w := range warnings {
 		key := "`" + w.Key + "`"
 		switch {
 		case strings.Contains(w.Text, "no effect"), strings.Contains(w.Text, "ignored"), strings.Contains(w.Text, "ignoring"):
-			idle = append(idle, key)
+			ignored = append(ignored, key)
 		case strings.Contains(w.Text, "deprecated"):
-			old = append(old, key)
+			deprecated = append(deprecated, key)
 		default:
-			advice = append(advice, key)
+			advisory = append(advisory, key)
 		}
 	}
 	for _, group := range []struct {
 		title string
 		keys  []string
-	}{{"without effect", idle}, {"old names", old}, {"advice", advice}} {
+	}{{"ignored", ignored}, {"deprecated", deprecated}, {"advisory", advisory}} {
 		if len(group.keys) > 0 {
 			parts = append(parts, group.title+": "+strings.Join(group.keys, ", "))
 		}
 	}
-	switch {
-	case err != nil:
-	case len(parts) == 0:
-		return "starts"
-	default:
-		parts[0] = "warns: " + parts[0]
+	if err == nil && len(parts) == 0 {
+		return "no warnings"
 	}
 	return strings.Join(parts, "; ")
 }
