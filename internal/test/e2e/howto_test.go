@@ -48,8 +48,8 @@ var chapters = []chapter{
 	{"add-and-remove-servers.md", "From one server to three", func(s *howToCluster) { s.startServers(1); s.installConfig(1, "server02", "server03") }, serverNames(1, 2, 3)},
 	{"add-and-remove-servers.md", "From three servers to five", func(s *howToCluster) { s.startServers(3); s.installConfig(3, "server04", "server05") }, serverNames(1, 2, 3, 4, 5)},
 	{"add-and-remove-servers.md", "Remove servers", func(s *howToCluster) { s.startServers(3) }, serverNames(1)},
-	{"add-and-remove-servers.md", "Move to new machines", func(s *howToCluster) { s.startServers(1); s.installConfig(1, "server02") }, serverNames(2)},
-	{"add-and-remove-servers.md", "A server that was started alone by mistake", func(s *howToCluster) { s.startServers(1); s.startStandaloneServer("server04") }, serverNames(1, 4)},
+	{"add-and-remove-servers.md", "Move to new hosts", func(s *howToCluster) { s.startServers(1); s.installConfig(1, "server02") }, serverNames(2)},
+	{"add-and-remove-servers.md", "Join a server that bootstrapped by mistake", func(s *howToCluster) { s.startServers(1); s.startStandaloneServer("server04") }, serverNames(1, 4)},
 	{"add-and-remove-servers.md", "Two clusters with data", func(s *howToCluster) {
 		s.startServers(1)
 		s.startStandaloneServer("server04")
@@ -57,14 +57,14 @@ var chapters = []chapter{
 		s.installConfig(1, "server04") // with the correct retry_join
 	}, serverNames(1, 4)},
 
-	{"replace-a-server.md", "A lost disk or machine", func(s *howToCluster) { s.startServers(3); s.loseDisk("server02") }, serverNames(1, 2, 3)},
-	{"replace-a-server.md", "A new server with another name", func(s *howToCluster) {
+	{"replace-a-server.md", "Replace a lost disk or host", func(s *howToCluster) { s.startServers(3); s.loseDisk("server02") }, serverNames(1, 2, 3)},
+	{"replace-a-server.md", "Use a different node name", func(s *howToCluster) {
 		s.startServers(3)
 		s.loseDisk("server02")
 		s.awaitFailure("server02")
 		s.installConfig(3, "server04")
 	}, serverNames(1, 3, 4)},
-	{"replace-a-server.md", "A server that still runs", func(s *howToCluster) { s.startServers(3); s.installConfig(3, "server04") }, serverNames(1, 3, 4)},
+	{"replace-a-server.md", "Replace a running server", func(s *howToCluster) { s.startServers(3); s.installConfig(3, "server04") }, serverNames(1, 3, 4)},
 
 	{"disaster-recovery.md", "Keep a copy", func(s *howToCluster) { s.startServers(1) }, serverNames(1)},
 	{"disaster-recovery.md", "No cluster leader", func(s *howToCluster) {
