@@ -6,13 +6,9 @@ import (
 	"github.com/spf13/cobra"
 )
 
-// unimplementedConsulCommands lists Consul commands that ctl lacked, one entry per command group. It is consulted only
-// for unknown names, so an entry for a command that now exists is harmless.
-const unimplementedConsulCommands = `acl
-connect expose
+// unimplementedConsulCommands lists Consul commands that ctl does not have, one entry per command group.
+const unimplementedConsulCommands = `connect expose
 connect redirect-traffic
-login
-logout
 resource
 troubleshoot
 `

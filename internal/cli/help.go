@@ -3,6 +3,7 @@ package cli
 import (
 	"fmt"
 	"io"
+	"slices"
 	"strings"
 	"unicode/utf8"
 
@@ -27,25 +28,70 @@ func writeHelp(w io.Writer, cmd *cobra.Command) {
 	}
 	fmt.Fprintf(w, "\nUsage:\n  %s\n", UsageLine(cmd))
 	if cmd.HasAvailableSubCommands() {
-		fmt.Fprint(w, "\nCommands:\n")
-		for _, sub := range cmd.Commands() {
-			if sub.IsAvailableCommand() {
-				fmt.Fprintf(w, "  %-*s  %s\n", sub.NamePadding(), sub.Name(), sub.Short)
-			}
-		}
+		writeSubcommands(w, cmd)
 		fmt.Fprintf(w, "\nRun `%s COMMAND -h` for more information about a command.\n", cmd.CommandPath())
 		if !cmd.HasParent() {
-			fmt.Fprint(w, "\nTopics:\n")
+			var names []string
 			for _, t := range Topics() {
-				fmt.Fprintf(w, "  %-18s  %s\n", t.Name, t.Short)
+				names = append(names, t.Name)
 			}
-			fmt.Fprintf(w, "\nRun `%s help TOPIC` to read a help topic.\n", cmd.Name())
+			fmt.Fprintf(w, "Run `%s help TOPIC` to read a help topic:\n  %s\n", cmd.Name(), strings.Join(names, ", "))
 		}
 		return
 	}
 	for _, group := range FlagGroups(cmd) {
 		usages := optionalValue().ReplaceAllString(group.Flags.FlagUsagesWrapped(helpWidth), "--$1[=$2]       ")
 		fmt.Fprintf(w, "\n%s:\n%s", group.Name, usages)
+	}
+}
+
+// featuredKey is the annotation of a command whose summary appears in a grouped list.
+const featuredKey = "featured"
+
+// AddCommandGroup puts subcommands of parent under a heading in its help. To fit on one screen, help shows summaries only
+// for the featured commands, and lists the others by name. Names that parent does not have are ignored.
+func AddCommandGroup(parent *cobra.Command, title string, featured, others []string) {
+	parent.AddGroup(&cobra.Group{ID: title, Title: title})
+	for _, sub := range parent.Commands() {
+		switch {
+		case slices.Contains(featured, sub.Name()):
+			sub.GroupID = title
+			if sub.Annotations == nil {
+				sub.Annotations = map[string]string{}
+			}
+			sub.Annotations[featuredKey] = "true"
+		case slices.Contains(others, sub.Name()):
+			sub.GroupID = title
+		}
+	}
+}
+
+// writeSubcommands lists the subcommands of cmd, by group if it has groups.
+func writeSubcommands(w io.Writer, cmd *cobra.Command) {
+	if len(cmd.Groups()) == 0 {
+		fmt.Fprint(w, "\nCommands:\n")
+		for _, sub := range cmd.Commands() {
+			if sub.IsAvailableCommand() {
+				fmt.Fprintf(w, "  %-*s  %s\n", sub.NamePadding(), sub.Name(), sub.Short)
+			}
+		}
+		return
+	}
+	fmt.Fprintln(w)
+	for _, group := range cmd.Groups() {
+		title := group.Title
+		var others []string
+		for _, sub := range cmd.Commands() {
+			switch {
+			case sub.GroupID != group.ID:
+			case sub.Annotations[featuredKey] == "":
+				others = append(others, sub.Name())
+			default:
+				fmt.Fprintf(w, "%-12s  %-9s  %s\n", title, sub.Name(), sub.Short)
+				title = ""
+			}
+		}
+		fmt.Fprintf(w, "%-12s  Also: %s\n", title, strings.Join(others, ", "))
 	}
 }
 

@@ -8,11 +8,35 @@ import (
 	"github.com/spf13/pflag"
 )
 
-// suggestCommand returns a "did you mean" sentence for name, or "". It suggests the commands under parent that list
-// name in SuggestFor, because other tools use that name, and nested commands with exactly that name; failing that,
-// parent's commands with similar names.
+// equivalents maps words that users type as a top-level command, often from other tools, to the ctl commands that do the
+// job. Where the answer is a single top-level command, that command's SuggestFor has the word instead.
+var equivalents = map[string][]string{
+	"backup":   {"snapshot save"},
+	"describe": {"services show NAME", "health node NAME"},
+	"get":      {"kv get", "services list", "members"},
+	"leader":   {"operator raft list-peers"},
+	"list":     {"services list", "members", "kv ls"},
+	"mesh":     {"connect", "intention", "config"},
+	"peers":    {"operator raft list-peers", "peering list"},
+	"server":   {"agent -server"},
+	"start":    {"agent", "demo"},
+	"tokens":   {"acl token list"},
+	"whoami":   {"acl token read -self"},
+}
+
+// suggestCommand returns a "did you mean" sentence for name, or "". It suggests the first of these that exists: the
+// equivalents of name; the commands under parent that list name in SuggestFor, and nested commands with exactly that
+// name; parent's commands with similar names.
 func suggestCommand(parent *cobra.Command, name string) string {
-	candidates := findByNameOrSuggestFor(parent, parent, name)
+	var candidates []string
+	if !parent.HasParent() {
+		for _, line := range equivalents[name] {
+			candidates = append(candidates, parent.Name()+" "+line)
+		}
+	}
+	if len(candidates) == 0 {
+		candidates = findByNameOrSuggestFor(parent, parent, name)
+	}
 	if len(candidates) == 0 {
 		for _, c := range parent.Commands() {
 			if c.IsAvailableCommand() && suggest.IsSimilar(name, c.Name()) {

@@ -5,6 +5,7 @@ package cmd
 import (
 	stdcontext "context"
 	"slices"
+	"strings"
 
 	"github.com/ctl-sh/ctl/internal/cli"
 	"github.com/ctl-sh/ctl/internal/cli/cmd/acl"
@@ -115,8 +116,26 @@ func topLevelCommands(f *cli.Factory) []topLevelCommand {
 	return list
 }
 
+// helpGroups arranges the top-level commands in the output of ctl -h. See [cli.AddCommandGroup].
+var helpGroups = []struct{ title, featured, others string }{
+	{"Get started", "agent demo init", "completion context join validate version"},
+	{"Inspect", "dashboard members", "changes info rtt"},
+	{"Troubleshoot", "check doctor health why", "debug logs monitor"},
+	{"KV", "kv lock", "event session watch"},
+	{"Services", "services", "catalog drain maint query"},
+	{"Mesh", "connect intention", "config peering"},
+	{"Security", "acl tls", "keygen keyring login logout"},
+	{"Operate", "apply operator snapshot", "diff export force-leave leave migrate reload wait"},
+}
+
 // New returns the whole command tree. It may be used for one run.
-func New(f *cli.Factory) *cobra.Command { return newRootCommand(f, topLevelCommands(f)) }
+func New(f *cli.Factory) *cobra.Command {
+	root := newRootCommand(f, topLevelCommands(f))
+	for _, g := range helpGroups {
+		cli.AddCommandGroup(root, g.title, strings.Fields(g.featured), strings.Fields(g.others))
+	}
+	return root
+}
 
 // newTreeForArgs returns a tree with only the command that args begin with, because building all commands takes as long
 // as running many of them. In all other cases, such as help, completion and flags before a command, it returns the
@@ -140,12 +159,8 @@ func newRootCommand(f *cli.Factory, list []topLevelCommand) *cobra.Command {
 	root := f.Root("ctl", "Run and manage a Consul-compatible cluster", `ctl provides Consul-compatible service discovery, health checks, a KV store and
 a service mesh in a single binary.`,
 		version.NewCommand(f), subcommands...)
-	root.Example = `ctl demo                       # start a demo cluster
-ctl agent -dev                 # start a development server
-ctl dash                       # open the dashboard
-ctl kv put greeting hello
-ctl kv get greeting
-ctl services register -name web -port 8080`
+	root.Example = `ctl demo         # start a sample cluster on this host
+ctl agent -dev   # start a development server`
 	return root
 }
 

@@ -3,6 +3,7 @@ package cmd
 import (
 	"fmt"
 	"os"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -132,6 +133,29 @@ func TestHelp(t *testing.T) {
 				}
 			}
 		})
+	}
+}
+
+// TestRootHelp checks that ctl -h lists every command exactly once, and fits on one screen.
+func TestRootHelp(t *testing.T) {
+	streams, out, _ := iostreams.NewForTest("")
+	f := &cli.Factory{Streams: streams, LookupEnv: func(string) (string, bool) { return "", false }, Agent: newFakeAgentCommand}
+	Main(t.Context(), f, []string{"-h"})
+	if got, limit := strings.Count(out.String(), "\n"), 42; got > limit {
+		t.Errorf("ctl -h has %d lines, want at most %d:\n%s", got, limit, out)
+	}
+	var got, want []string
+	for _, m := range regexp.MustCompile(`(?m)^.{12}  (?:Also: (.+)|([a-z-]+)  +[A-Z].*)$`).FindAllStringSubmatch(out.String(), -1) {
+		got = append(got, strings.Split(m[1]+m[2], ", ")...)
+	}
+	for _, c := range newTree().Commands() {
+		if c.IsAvailableCommand() {
+			want = append(want, c.Name())
+		}
+	}
+	slices.Sort(got)
+	if d := cmp.Diff(want, got); d != "" {
+		t.Errorf("commands in ctl -h; add new ones to helpGroups (- want, + got):\n%s", d)
 	}
 }
 
@@ -343,6 +367,17 @@ func TestSuggestionsForOtherToolsNames(t *testing.T) {
 		"kv list":       "ctl kv ls",
 		"kv rename a b": "ctl kv mv",
 		"list-peers":    "ctl operator raft list-peers",
+		"backup":        "ctl snapshot save",
+		"describe web":  "ctl services show NAME or ctl health node NAME",
+		"get":           "ctl kv get or ctl services list or ctl members",
+		"leader":        "ctl operator raft list-peers",
+		"list":          "ctl services list or ctl members or ctl kv ls",
+		"mesh":          "ctl connect or ctl intention or ctl config",
+		"peers":         "ctl operator raft list-peers or ctl peering list",
+		"server":        "ctl agent -server",
+		"start":         "ctl agent or ctl demo",
+		"tokens":        "ctl acl token list",
+		"whoami":        "ctl acl token read -self",
 	} {
 		words := strings.Fields(typed)
 		streams, _, errOut := iostreams.NewForTest("")
@@ -351,6 +386,13 @@ func TestSuggestionsForOtherToolsNames(t *testing.T) {
 		got := errOut.String()
 		if code == 0 || !strings.Contains(got, "; did you mean "+want+"?\n") || strings.Count(got, "\n") != 3 {
 			t.Errorf("ctl %s: exit code %d, output %q, want three lines that suggest %s", typed, code, got, want)
+		}
+		for line := range strings.SplitSeq(want, " or ") {
+			args := strings.Fields(line)[1:]
+			if c, rest := argv.FindCommand(newTree(), args); len(rest) > 0 && c.HasSubCommands() {
+				t.Errorf("ctl %s suggests %q, which is not a command", typed, line)
+			}
+			checkFlagsParse(t, args)
 		}
 	}
 }

@@ -124,17 +124,25 @@ func formatTableRow(cells ...string) string {
 
 func renderIndexPage(root *cobra.Command) string {
 	var b strings.Builder
-	b.WriteString(pageHeading("Commands") + strings.TrimSpace(root.Long) + "\n\n")
+	b.WriteString(pageHeading("Commands") + strings.TrimSpace(root.Long) + "\n")
 	var list func(c *cobra.Command, depth int)
 	list = func(c *cobra.Command, depth int) {
+		if !c.IsAvailableCommand() {
+			return
+		}
+		fmt.Fprintf(&b, "%s- [%s](%s): %s\n", strings.Repeat("  ", depth), c.CommandPath(), fileName(c), c.Short)
 		for _, sub := range c.Commands() {
-			if sub.IsAvailableCommand() {
-				fmt.Fprintf(&b, "%s- [%s](%s): %s\n", strings.Repeat("  ", depth), sub.CommandPath(), fileName(sub), sub.Short)
-				list(sub, depth+1)
+			list(sub, depth+1)
+		}
+	}
+	for _, group := range root.Groups() {
+		fmt.Fprintf(&b, "\n## %s\n\n", group.Title)
+		for _, c := range root.Commands() {
+			if c.GroupID == group.ID {
+				list(c, 0)
 			}
 		}
 	}
-	list(root, 0)
 	b.WriteString("\n## Global options\n\n| Flag | Description | Default |\n|---|---|---|\n")
 	root.PersistentFlags().VisitAll(func(f *pflag.Flag) { b.WriteString(formatFlagRow(f)) })
 	b.WriteString(conventions)

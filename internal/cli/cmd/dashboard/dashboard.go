@@ -60,7 +60,7 @@ func NewCommand(f *cli.Factory) *cobra.Command {
 		Use:        "dashboard [options] [PAGE[/NAME]]",
 		SuggestFor: []string{"top", "ui"},
 		Aliases:    []string{"dash"},
-		Short:      "Monitor and operate the cluster in a terminal dashboard",
+		Short:      "Monitor and operate the cluster from the terminal",
 		Long: `Monitor and operate the cluster in a terminal dashboard. It shows the leader,
 failure tolerance, members, services, health checks, nodes, the KV store,
 events, agent logs, Raft, DNS and other clusters, all updated live. Press ? to
