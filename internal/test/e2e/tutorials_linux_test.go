@@ -23,6 +23,7 @@ func TestIntegrationTutorials(t *testing.T) {
 	binDir := binaryDir(t)
 	for _, x := range []struct{ page, shell string }{
 		{"README.md", "bash"},
+		{"README.md", "zsh"},
 		{"docs/tutorials/first-steps.md", "bash"},
 		{"docs/tutorials/first-steps.md", "zsh"}, // the macOS default shell
 		{"docs/tutorials/first-cluster.md", "bash"},
@@ -84,6 +85,14 @@ func openShell(t *testing.T, shellName, binDir string) *shellProcess {
 	cmd.Dir = s.dir
 	cmd.Env = []string{"PATH=" + binDir + ":" + os.Getenv("PATH"), "HOME=" + s.dir, "TMPDIR=" + s.dir, "LANG=C.UTF-8", "SOURCES=" + root}
 	cmd.Env = append(cmd.Env, agentproc.RaceEnv())
+	// make install runs a generator, which needs Go's caches although HOME is new.
+	for _, name := range []string{"GOCACHE", "GOMODCACHE", "GOFLAGS"} {
+		value, err := exec.Command("go", "env", name).Output()
+		if err != nil {
+			t.Fatalf("go env %s: %v", name, err)
+		}
+		cmd.Env = append(cmd.Env, name+"="+strings.TrimSpace(string(value)))
+	}
 	if s.in, err = cmd.StdinPipe(); err != nil {
 		t.Fatal(err)
 	}

@@ -34,5 +34,5 @@ module:
     - {source: scripts/tools/site/node_modules/minisearch/LICENSE.txt, target: static/minisearch-license.txt}
     # files that pages link to; links to other files lead to GitHub
     - {source: internal/httpapi/openapi/openapi.json, target: assets/internal/httpapi/openapi/openapi.json}
-    - {source: deploy, target: assets/deploy}
+    - {source: configs/deploy, target: assets/configs/deploy}
     - {source: internal/webui/app/src/ui/ui.css, target: assets/ui.css}

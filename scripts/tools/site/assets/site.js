@@ -6,7 +6,7 @@ const field = document.querySelector('input[type=search]')
 const results = document.querySelector('.results')
 // Reference pages contain most words and would crowd out the others, so they rank lower. The first matching pattern
 // applies.
-const ranks = [[/changelog|decisions|development/i, 0.3], [/options$|openapi|rights/, 0.4], [/reference/, 0.7]]
+const ranks = [[/changelog|decisions|development/i, 0.3], [/options$|openapi|permissions/, 0.4], [/reference/, 0.7]]
 const fillers = new Set('a an and do for have how i in is my no of on the to what with'.split(' '))
 let index
 
@@ -57,7 +57,7 @@ function show() {
   results.hidden = !index || !field.value.trim()
   if (results.hidden) return
   const links = find(field.value).map(result)
-  results.replaceChildren(...links.length ? links : [Object.assign(document.createElement('p'), {textContent: 'No page contains this.'})])
+  results.replaceChildren(...links.length ? links : [Object.assign(document.createElement('p'), {textContent: 'No results.'})])
 }
 
 field.addEventListener('focus', () => {
