@@ -221,7 +221,7 @@ func TestReadOnlyAndProtectedContexts(t *testing.T) {
 		{name: "protected: nothing typed", args: "trial put", terminal: true, context: contextfile.Context{Protected: true}, code: 1, err: "About to write key k, in context prod"},
 		{name: "protected: a terminal with CTL_NO_PROMPT", args: "trial put", in: "prod\n", terminal: true, env: map[string]string{"CTL_NO_PROMPT": "1", "NO_COLOR": "1"}, context: contextfile.Context{Protected: true}, code: 1, err: "Context prod is protected."},
 		{name: "plain: nothing is asked, as Consul", args: "trial put", terminal: true, out: "Written: k\n", requests: 1},
-		{name: "plain: --yes for another context", args: "trial put --yes=prod2", code: 1, err: "--yes=prod2 does not match"},
+		{name: "plain: --yes for another context", args: "trial put --yes=prod2", code: 1, err: "--yes=prod2 was specified, but no protected context is in use"},
 		{name: "dry run", args: "trial put -dry-run", out: "Dry run, nothing was changed. Would write key k, in context prod (AGENT)\n"},
 		{name: "dry run in a protected context", args: "trial put -dry-run", context: contextfile.Context{Protected: true}, out: "Dry run, nothing was changed. Would write key k, in context prod (AGENT)\n"},
 		{name: "dry run as data", args: "trial put -dry-run -ojsonl", out: `{"Action":"trial put","Message":"Dry run, nothing was changed. Would write key k, in context prod (AGENT)","DryRun":true}` + "\n"},

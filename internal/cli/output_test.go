@@ -148,7 +148,7 @@ func TestFormatErrors(t *testing.T) {
 		{Name: "filter that does not parse", Args: "boxes --jq .[]|}", Code: 1, Err: `invalid argument ".[]|}" for "--jq" flag: column 5: unexpected token "}"` + "\n\nUsage: ctl boxes"},
 		{Name: "filter with an unknown function", Args: "boxes --jq .[]|nome", Code: 1, Err: `invalid argument ".[]|nome" for "--jq" flag: column 5: function not defined: nome/0` + "\n"},
 		{Name: "filter of a table", Args: "boxes --jq . -o table", Code: 1, Err: `invalid argument "table" for "-o, --format" flag: --jq can only be combined with -o json or -o jsonl, not with -o table`},
-		{Name: "filter of a template, flags in the other order", Args: "boxes -o go-template={{.}} --jq .", Code: 1, Err: `invalid argument "." for "--jq" flag: --jq filters JSON:`},
+		{Name: "filter of a template, flags in the other order", Args: "boxes -o go-template={{.}} --jq .", Code: 1, Err: `invalid argument "." for "--jq" flag: --jq can only be combined with -o json`},
 		{Name: "filter that does not fit", Args: "boxes --jq .[].Name,.[].Name.x", Code: 1, Out: "b1\nbox-2\n", Err: `--jq: expected an object but got: string ("b1")` + "\n"},
 		{Name: "filter that does not fit a row", Args: "boxes -o jsonl --jq .Name,.Name.x", Code: 1, Out: "b1\n", Err: `{` + "\n" + `    "Class": "internal",` + "\n" + `    "Message": "--jq: expected an object but got: string (\"b1\")"`},
 		{Name: "value for a format without one", Args: "boxes -o json=x", Code: 1, Err: `invalid argument "json=x"`},

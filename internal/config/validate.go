@@ -57,7 +57,7 @@ func (v validator) warnAndUseDefault(key, format string, args ...any) {
 		return
 	}
 	k := Schema().Key(key)
-	v.addWarning(key, format+"; using the default ( "+k.Default+")", args...)
+	v.addWarning(key, format+"; using the default ("+k.Default+")", args...)
 	k.Set(v.c, k.DefaultValue())
 }
 

@@ -78,7 +78,7 @@ func TestAzure(t *testing.T) {
 		"subscription_id=empty" + tag:                                  "error: no matching running instances found",
 		tag:                                                            "error: missing subscription_id",
 		"subscription_id=sub-1 client_id=app tenant_id=tenant-1" + tag: "10.0.0.4 10.0.0.6", // managed identity
-		"subscription_id=s tenant_id=tenant-1 client_id=app secret_access_key=wrong" + tag: "error: log in: POST " + a.loginURL + "/tenant-1/oauth2/v2.0/token: status 401 Unauthorized: AADSTS7000215: Invalid client secret provided: hidden",
+		"subscription_id=s tenant_id=tenant-1 client_id=app secret_access_key=wrong" + tag: "error: login failed: POST " + a.loginURL + "/tenant-1/oauth2/v2.0/token: status 401 Unauthorized: AADSTS7000215: Invalid client secret provided: hidden",
 	} {
 		expectAddresses(t, newTestFinder(t, "provider=azure "+entry, a), want)
 	}
@@ -94,7 +94,7 @@ func TestAzure(t *testing.T) {
 	expectAddresses(t, newTestFinder(t, "provider=azure"+tag, a), "10.0.0.4 10.0.0.6")
 	// An error does not contain a secret from the environment either.
 	t.Setenv("ARM_CLIENT_SECRET", "fr0mtheenvironment")
-	if _, err := newTestFinder(t, "provider=azure"+tag, a).Addresses(t.Context()); err == nil || err.Error() != "log in: POST "+a.loginURL+"/tenant-1/oauth2/v2.0/token: status 401 Unauthorized: AADSTS7000215: Invalid client secret provided: hidden" {
+	if _, err := newTestFinder(t, "provider=azure"+tag, a).Addresses(t.Context()); err == nil || err.Error() != "login failed: POST "+a.loginURL+"/tenant-1/oauth2/v2.0/token: status 401 Unauthorized: AADSTS7000215: Invalid client secret provided: hidden" {
 		t.Errorf("the error is %v, want one without the secret", err)
 	}
 }

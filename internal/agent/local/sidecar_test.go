@@ -63,7 +63,7 @@ func TestSidecarPorts(t *testing.T) {
 	}
 	const same = `{"name":"e","connect":{"sidecar_service":{"port":21002}}}`
 	err = s.RegisterService(mustParseService(t, same), local.FromAPI, false, nil)
-	if want := `the sidecar "e-sidecar-proxy" cannot use port 21002, because "b-sidecar-proxy" has it`; err == nil || !strings.HasPrefix(err.Error(), want) {
+	if want := `sidecar "e-sidecar-proxy" cannot use port 21002 because "b-sidecar-proxy" already uses it`; err == nil || !strings.HasPrefix(err.Error(), want) {
 		t.Errorf("with the port of another sidecar: error %v, want %s", err, want)
 	}
 	register(`{"name":"e","connect":{"sidecar_service":{"port":21002,"address":"10.0.0.9"}}}`, "b=1 b~=21002 c=1 c~=21000 e=0 e~=21002 other=21001")

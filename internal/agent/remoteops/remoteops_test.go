@@ -371,7 +371,7 @@ func TestRejectedRequests(t *testing.T) {
 		c.setMember(liar) // gossip is wrong: the agent itself rejects the request, too
 		s4 := newMember("s4", "s4-id", agents["s4"].addr, true)
 		c.setMember(s4)
-		if status, body := agents["c1"].enableMaintenance("s4"); status != 403 || body != "node s4"+off {
+		if status, body := agents["c1"].enableMaintenance("s4"); status != 403 || body != "remote operations are disabled on node s4"+off {
 			t.Errorf("a server that gossip shows with remote_operations: %d %q, want 403", status, body)
 		}
 	})

@@ -220,7 +220,7 @@ func (r *documentReader) convertScalar(n *yaml.Node, path string, t reflect.Type
 		}
 		minHint := ""
 		if reflect.Zero(t).CanUint() {
-			minHint = "(0 or greater)"
+			minHint = " (0 or greater)"
 		}
 		r.addProblem(n, "%s must be an integer%s, not %s", path, minHint, n.Value)
 	}

@@ -140,7 +140,7 @@ func TestConfigIsChecked(t *testing.T) {
 	}{
 		{"no name", func(c *gossip.Config) { c.NodeName = "" }, "node_name: must not be empty"},
 		{"a name with a line break", func(c *gossip.Config) { c.NodeName = "a\nleave" }, "control character"},
-		{"a name too long", func(c *gossip.Config) { c.NodeName = strings.Repeat("x", 256) }, "at most 255"},
+		{"a name too long", func(c *gossip.Config) { c.NodeName = strings.Repeat("x", 256) }, "limit 255"},
 		{"a name that is not UTF-8", func(c *gossip.Config) { c.NodeName = "\xff" }, "not valid UTF-8"},
 		{"no datacenter", func(c *gossip.Config) { c.Identity.Datacenter = "" }, "datacenter"},
 		{"a bind address that is a name", func(c *gossip.Config) { c.BindAddr = "host" }, "bind_addr"},

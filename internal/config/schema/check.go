@@ -106,7 +106,7 @@ func (r *Reader) warnAndMapDeprecatedKey(k *Key, keyAt hclfile.Origin, v hclfile
 	}
 	text := fmt.Sprintf("The '%s' field is deprecated. Use the '%s' field instead.", path, k.Replaced)
 	if missing, _ := unsupportedSecurityFeature(target.Path); target.Status == Unimplemented && missing == "" && !isNoOpValue(target, v) {
-		text += " It is ignored because this version of ctl does not support " + target.Capability + " ."
+		text += " It is ignored because this version of ctl does not support " + target.Capability + "."
 	}
 	r.out.Warn(keyAt, path, "%s", text)
 	if s, ok := v.Data.(string); ok && k.rename[s] != "" {

@@ -39,7 +39,7 @@ func TestReasons(t *testing.T) {
 	}{
 		{"a small pool", "50", servePoolExhausted, "500 connection pool exhausted (50/50)"},
 		{"a sufficient pool", "100\n", servePoolExhausted, "200"},
-		{"a pool without a number", "many", servePoolExhausted, `500 config/orders/pool_size is "many", which is not a number`},
+		{"a pool without a number", "many", servePoolExhausted, `500 config/orders/pool_size is not a number: "many"`},
 		{"no key", "", servePoolExhausted, "500 missing configuration key config/orders/pool_size"},
 		{"a rate limit", "", serveRateLimited, "429 rate limited: 1000 requests per second"},
 		{"a healthy service", "", serveHealthy, "200"},

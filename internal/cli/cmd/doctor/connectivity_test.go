@@ -168,7 +168,7 @@ func TestGossipKeys(t *testing.T) {
 		found                  string
 		summary, evidence, fix string
 	}{
-		{"another key", rejected("10.0.0.66", "other-key", "20"), "critical gossip-key/10.0.0.66", "uses a different gossip encryption key", "rejected gossip from 10.0.0.66 7 times, most recently 20s ago", "block its access to the gossip port"},
+		{"another key", rejected("10.0.0.66", "other-key", "20"), "critical gossip-key/10.0.0.66", "uses a different gossip encryption key", "rejected gossip from 10.0.0.66 7 times, most recently 20s ago", "Block its access to the gossip port"},
 		{"no key there", rejected("10.0.0.66", "no-key-there", "2"), "critical gossip-key/10.0.0.66", "has no gossip encryption key", "most recently 2.0 s ago: the gossip is not encrypted", "set encrypt to the cluster's key"},
 		{"no key here", rejected("10.0.0.66", "no-key-here", "2"), "critical gossip-key/10.0.0.66", "the other agents do not", "this agent has no key", "encrypt-gossip.md"},
 		{"a key of long ago", rejected("10.0.0.66", "other-key", "900"), "", "", "", ""},

@@ -343,7 +343,7 @@ func TestEditConflictKeepsTheDraft(t *testing.T) {
 		}
 	}
 	_, rest, _ := strings.Cut(got.Err, "your draft is saved in ")
-	path, _, _ := strings.Cut(rest, ". `ctl kv edit")
+	path, _, _ := strings.Cut(rest, ". To resume, run `ctl kv edit")
 	info, err := os.Stat(path)
 	if err != nil || info.Mode().Perm() != 0o600 {
 		t.Fatalf("draft %q: %v %v", path, info, err)

@@ -13,7 +13,7 @@ const checks = "GET /v1/agent/checks"
 func TestDryRunSendsNoRequests(t *testing.T) {
 	agent := clitest.NewAgent(t, nil)
 	r := clitest.Do(t, maint.NewCommand, clitest.Run{Args: strings.Fields("maint -enable -service=web -dry-run"), Agent: agent})
-	if want := `Would enable maintenance of service "web"`; r.Code != 0 || !strings.Contains(r.Out, want) || len(agent.RequestLines()) > 0 {
+	if want := `Would enable maintenance mode for service "web"`; r.Code != 0 || !strings.Contains(r.Out, want) || len(agent.RequestLines()) > 0 {
 		t.Errorf("got %+v and %v, want %q and no request", r, agent.RequestLines(), want)
 	}
 }

@@ -170,7 +170,7 @@ func TestInvalidArguments(t *testing.T) {
 		{"-servers 10.0.0.1 " + full, full + " is not empty. Nothing was written"},
 		{"-servers 10.0.0.1,10.0.0.1 x", "-servers: server1 and server2 have the same address, 10.0.0.1"},
 		{"-servers a=10.0.0.1 -clients a=10.0.0.2 x", "-clients: two hosts are named a"},
-		{"-servers 10.0.0.1 -clients server=10.0.0.2 x", `-clients: the name "server" identifies a server`},
+		{"-servers 10.0.0.1 -clients server=10.0.0.2 x", `-clients: the name "server" is reserved for servers`},
 		{"-servers A=10.0.0.1 x", `-servers: invalid node name "A"`},
 		{"-servers =10.0.0.1 x", `-servers: invalid node name ""`},
 		{"-servers a=-oProxyCommand=x x", `-servers: invalid host "a=-oProxyCommand=x"`},

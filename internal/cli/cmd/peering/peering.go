@@ -22,8 +22,8 @@ import (
 // NewCommand returns `ctl peering`.
 func NewCommand(f *cli.Factory) *cobra.Command {
 	return cli.Group("peering", "Manage cluster peering connections",
-		`ctl peering generate-token -name east                  # in the first cluster
-ctl peering establish -name west -peering-token TOKEN  # in the second cluster
+		`ctl peering generate-token -name east                  # in cluster west
+ctl peering establish -name west -peering-token TOKEN  # in cluster east
 ctl peering list`,
 		newGenerateTokenCommand(f), newEstablishCommand(f), newListCommand(f), newReadCommand(f), newExportedServicesCommand(f), newDeleteCommand(f))
 }

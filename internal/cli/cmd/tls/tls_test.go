@@ -129,7 +129,7 @@ func TestBadInput(t *testing.T) {
 		{"two roles", []string{"cert", "create", "-server", "-cli"}, "Please provide either -server, -client, or -cli"},
 		{"node of the command line", []string{"cert", "create", "-cli", "-node", "x"}, "-node requires -server or -client"},
 		{"wildcard as the node of a client", []string{"cert", "create", "-client", "-node", "*.x"}, "is not valid in a certificate name"},
-		{"wildcard that matches the servers", []string{"cert", "create", "-client", "-additional-dnsname", "*.DC1.consul"}, "is reserved for servers"},
+		{"wildcard that matches the servers", []string{"cert", "create", "-client", "-additional-dnsname", "*.DC1.consul"}, "identifies a server"},
 		{"no address", []string{"cert", "create", "-client", "-additional-ipaddress", "10.0.0"}, `"10.0.0" is not an IP address`},
 		{"no DNS name", []string{"cert", "create", "-client", "-additional-dnsname", "a b"}, `"a b" is not a valid DNS name`},
 		{"client that calls itself a server", []string{"cert", "create", "-client", "-additional-dnsname", "server.dc1.consul"}, "is not allowed in a -client certificate"},
