@@ -6,6 +6,7 @@ import (
 	"maps"
 	"net"
 	"net/http"
+	"net/http/httptest"
 	"os"
 	"path/filepath"
 	"strings"
@@ -341,5 +342,40 @@ func TestErrorsNameTheContext(t *testing.T) {
 	}
 	if object.Class != "unavailable" || object.Context != "prod" || object.AddressFrom != `context "prod"` || object.Hint == "" {
 		t.Errorf("error object %+v", object)
+	}
+}
+
+// TestIgnoredContextIsSuggested checks that an error suggests -context only if the ignored context could fix it.
+func TestIgnoredContextIsSuggested(t *testing.T) {
+	respond := func(status int, body string) string {
+		return clitest.NewAgent(t, map[string]clitest.Response{"GET /v1/kv/k": {Status: status, Body: body}}).URL
+	}
+	denying, failing := respond(403, "Permission denied"), respond(500, "boom")
+	untrusted := httptest.NewTLSServer(http.NotFoundHandler())
+	defer untrusted.Close()
+	addresses := []string{denying}
+	withToken := &contextfile.Context{Addresses: addresses, TokenCommand: "echo secret"}
+	withCA := &contextfile.Context{Addresses: addresses, CAFile: "/ca.pem"}
+	for _, c := range []struct {
+		name, flags, envAddress string
+		context                 *contextfile.Context
+		want                    string // suggested flags; empty for no suggestion
+	}{
+		{"ACL error", "-http-addr " + denying, "", withToken, "-context prod"},
+		{"TLS error", "-http-addr " + untrusted.URL, "", withCA, "-context prod"},
+		{"address from the environment", "", denying, withToken, "-context prod -http-addr " + denying},
+		{"context without a token", "-http-addr " + denying, "", withCA, ""},
+		{"context without TLS settings", "-http-addr " + untrusted.URL, "", withToken, ""},
+		{"explicit token", "-token other -http-addr " + denying, "", withToken, ""},
+		{"context in use", "-context prod -http-addr " + denying, "", withToken, ""},
+		{"unrelated error", "-http-addr " + failing, "", withToken, ""},
+	} {
+		env := writeContextsFile(t, "prod", map[string]*contextfile.Context{"prod": c.context})
+		env["CTL_HTTP_ADDR"] = c.envAddress
+		got := clitest.Do(t, newTrialCommand, clitest.Run{Args: strings.Fields("trial get " + c.flags), Env: env})
+		_, rest, _ := strings.Cut(got.Err, "same cluster, add `")
+		if suggested, _, _ := strings.Cut(rest, "`"); got.Code == 0 || suggested != c.want {
+			t.Errorf("%s: exit code %d and %q, want an error that suggests %q", c.name, got.Code, got.Err, c.want)
+		}
 	}
 }

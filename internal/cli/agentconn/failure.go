@@ -4,6 +4,7 @@ import (
 	"crypto/x509"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/ctl-sh/ctl/internal/api/client"
@@ -34,7 +35,41 @@ func (c *Conn) DescribeFailure(err error) Failure {
 	f.Address, f.AddressFrom = c.agents.currentAddress(), c.settings.describeSource("http-addr")
 	_, f.Context = c.Context()
 	f.Hint = c.errorHint(f.Kind, err)
+	if hint := c.ignoredContextHint(err); hint != "" {
+		f.Hint = strings.TrimSpace(f.Hint + "\n" + hint)
+	}
 	return f
+}
+
+// ignoredContextHint suggests --context if an explicit address caused the selected context to be ignored, and that
+// context has the token or TLS settings that the failed request was missing. Otherwise it returns "".
+func (c *Conn) ignoredContextHint(err error) string {
+	context := c.settings.context
+	if context.ignoreReason == "" {
+		return ""
+	}
+	var missing []string
+	switch text := err.Error(); {
+	case isTLSError(text) || strings.Contains(text, textPlainOnTLS):
+		missing = []string{"ca-file", "ca-path", "client-cert", "tls-server-name"}
+	case c.tokenSource == "" && strings.Contains(text, failure.TextPermissionDenied):
+		missing = []string{"token", "token-file", "token-command"}
+	}
+	settings := context.Settings()
+	if !slices.ContainsFunc(missing, func(name string) bool { return settings[name] != "" }) {
+		return ""
+	}
+	flags := "-context " + context.name
+	if c.settings.originOf("http-addr") != fromFlag { // --context would override an address from the environment
+		flags += " -http-addr " + c.Address()
+	}
+	return fmt.Sprintf("Context %q was ignored because %s. If this agent is in the same cluster, add `%s` to use "+
+		"the context's token and TLS settings.", context.name, context.ignoreReason, flags)
+}
+
+// isTLSError reports whether text describes a failed TLS handshake.
+func isTLSError(text string) bool {
+	return strings.Contains(text, "x509:") || strings.Contains(text, "tls:")
 }
 
 // errorKind returns the kind of an error. Errors that are not about a request are Internal.
@@ -97,7 +132,7 @@ func (c *Conn) errorHint(kind failure.Kind, err error) string {
 	case strings.Contains(text, "server gave HTTP response to HTTPS client"),
 		strings.Contains(text, "does not look like a TLS handshake"):
 		return "The agent expects HTTP on this port, not HTTPS. Use http:// in the address, or unset CTL_HTTP_SSL and CONSUL_HTTP_SSL."
-	case strings.Contains(text, "x509:") || strings.Contains(text, "tls:"):
+	case isTLSError(text):
 		return c.tlsErrorHint(err)
 	default:
 		return "Check that an agent is running at this address, or start a development agent with `ctl agent -dev`. To use a " +
