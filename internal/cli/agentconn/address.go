@@ -3,6 +3,7 @@ package agentconn
 import (
 	"errors"
 	"fmt"
+	"net/netip"
 	"net/url"
 	"strings"
 )
@@ -43,6 +44,20 @@ func cutScheme(address string) (scheme, rest string, err error) {
 		return "", "", fmt.Errorf("unknown scheme %q; use http://, https:// or unix://", scheme)
 	}
 	return scheme, rest, nil
+}
+
+// IsLocalAddress reports whether an agent address is a Unix socket or a loopback address.
+func IsLocalAddress(address string) bool {
+	scheme, rest, _ := cutScheme(address) // an invalid address has no host
+	if scheme == "unix" {
+		return true
+	}
+	u, err := url.Parse("//" + rest)
+	if err != nil {
+		return false
+	}
+	ip, err := netip.ParseAddr(u.Hostname())
+	return u.Hostname() == "localhost" || err == nil && ip.IsLoopback()
 }
 
 // CheckAddress returns an error if address is not a valid agent address, in the form that

@@ -6,6 +6,7 @@
 package services
 
 import (
+	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -13,6 +14,7 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"time"
 
 	"github.com/ctl-sh/ctl/internal/cli"
 	"github.com/ctl-sh/ctl/internal/cli/agentconn"
@@ -113,6 +115,9 @@ func (o *registerOptions) runRegister(cmd *cobra.Command, args []string) error {
 		if err := o.change.Printf("Registered service: %s", d.Name); err != nil {
 			return err
 		}
+		if node := describeRemoteNode(cmd.Context(), o.conn); node != "" {
+			fmt.Fprintf(o.f.Streams.Err, "Service %q was registered on %s.\n", d.serviceID(), node)
+		}
 	}
 	return nil
 }
@@ -173,10 +178,14 @@ ctl services deregister web.json`,
 			}
 			for _, d := range list {
 				if err := client.Agent().ServiceDeregisterOpts(d.serviceID(), conn.QueryOptions(cmd.Context())); err != nil {
-					return cli.Failf("Error deregistering service %q: %w", d.serviceID(), err)
+					return cli.Failf("Error deregistering service %q: %w%s", d.serviceID(), err,
+						nodeFlagHint(cmd.Context(), conn, err))
 				}
 				if err := change.Printf("Deregistered service: %s", d.serviceID()); err != nil {
 					return err
+				}
+				if node := describeRemoteNode(cmd.Context(), conn); node != "" {
+					fmt.Fprintf(f.Streams.Err, "Service %q was deregistered from %s.\n", d.serviceID(), node)
 				}
 			}
 			return nil
@@ -200,6 +209,38 @@ func idFlagHint(args []string) string {
 		}
 	}
 	return ""
+}
+
+// nodeNameTimeout limits the wait for a node name, which is only informational.
+const nodeNameTimeout = 2 * time.Second
+
+// describeRemoteNode describes the node whose agent handled the last request. It returns "" for a local agent that was
+// not selected by a context. Reading the node name requires agent:read; without it, only the address is known.
+func describeRemoteNode(ctx context.Context, conn *cli.Conn) string {
+	address := conn.Address()
+	if _, name := conn.Context(); name == "" && agentconn.IsLocalAddress(address) {
+		return ""
+	}
+	ctx, cancel := context.WithTimeout(ctx, nodeNameTimeout)
+	defer cancel()
+	var self struct{ Config struct{ NodeName string } }
+	_, err := conn.QueryJSON("/v1/agent/self", conn.QueryOptions(ctx), &self)
+	if err != nil || conn.Address() != address { // after a failover, the name is that of another agent
+		return "the node at " + address
+	}
+	return fmt.Sprintf("node %q (%s)", self.Config.NodeName, address)
+}
+
+// nodeFlagHint returns a line that suggests -node if a remote agent does not have the service, or "".
+func nodeFlagHint(ctx context.Context, conn *cli.Conn, err error) string {
+	if !agentconn.IsNotFound(err) {
+		return ""
+	}
+	node := describeRemoteNode(ctx, conn)
+	if node == "" {
+		return ""
+	}
+	return fmt.Sprintf("\nThe request was sent to %s. If the service runs on another node, add -node NODE.", node)
 }
 
 // deregisterFromCatalog deregisters a service on any node.

@@ -8,6 +8,7 @@ import (
 
 	"github.com/ctl-sh/ctl/internal/cli/clitest"
 	"github.com/ctl-sh/ctl/internal/cli/cmd/services"
+	"github.com/ctl-sh/ctl/internal/cli/contextfile"
 )
 
 const register = "PUT /v1/agent/service/register"
@@ -128,4 +129,40 @@ func TestDeregisterOnAnotherNode(t *testing.T) {
 		{Name: "no such node", Args: "services deregister -node=n3 -id=db", Code: 1, Responses: node, Err: "Error deregistering service \"db\": node \"n3\" not found in the catalog\n"},
 		{Name: "no id", Args: "services deregister -node=n2", Code: 1, Err: "Error: service deregistration requires either -id or files\n"},
 	})
+}
+
+func TestNodeIsReportedForAContext(t *testing.T) {
+	named := clitest.Response{Body: `{"Config":{"NodeName":"server2"}}`}
+	denied := clitest.Response{Status: 403, Body: "Permission denied"}
+	for _, c := range []struct {
+		args string
+		self clitest.Response
+		want clitest.Result // @ stands for the agent address
+	}{
+		{"register -name web", named, clitest.Result{Out: "Registered service: web\n",
+			Err: "Service \"web\" was registered on node \"server2\" (@).\n"}},
+		{"register -name web", denied, clitest.Result{Out: "Registered service: web\n",
+			Err: "Service \"web\" was registered on the node at @.\n"}},
+		{"deregister -id web", named, clitest.Result{Out: "Deregistered service: web\n",
+			Err: "Service \"web\" was deregistered from node \"server2\" (@).\n"}},
+		{"deregister -id db", named, clitest.Result{Code: 1,
+			Err: "Error deregistering service \"db\": Unexpected response code: 404 (Unknown service ID)\n" +
+				"The request was sent to node \"server2\" (@). If the service runs on another node, add -node NODE.\n"}},
+	} {
+		agent := clitest.NewAgent(t, map[string]clitest.Response{
+			register: {}, "GET /v1/agent/self": c.self, "PUT /v1/agent/service/deregister/web": {},
+			"PUT /v1/agent/service/deregister/db": {Status: 404, Body: "Unknown service ID"},
+		})
+		dir := t.TempDir()
+		contexts := map[string]*contextfile.Context{"prod": {Addresses: []string{agent.URL}}}
+		file := contextfile.File{Current: "prod", Contexts: contexts}
+		if err := file.Save(filepath.Join(dir, "ctl", "config.json")); err != nil {
+			t.Fatal(err)
+		}
+		run := clitest.Run{Args: strings.Fields("services " + c.args), Env: map[string]string{"XDG_CONFIG_HOME": dir}}
+		c.want.Err = strings.ReplaceAll(c.want.Err, "@", agent.URL)
+		if got := clitest.Do(t, services.NewCommand, run); got != c.want {
+			t.Errorf("services %s:\n got %+v\nwant %+v", c.args, got, c.want)
+		}
+	}
 }
