@@ -11,6 +11,7 @@ import (
 	"net/url"
 	"slices"
 	"strconv"
+	"strings"
 
 	"github.com/ctl-sh/ctl/internal/api/client"
 	"github.com/ctl-sh/ctl/internal/api/entry"
@@ -108,6 +109,25 @@ func kindSuggestionForError(err error, kind string) string {
 	return kindSuggestion(kind)
 }
 
+// parseArgs selects the entry from the arguments, if there are any: KIND NAME, or KIND/NAME as `config list` prints it.
+func (s *entrySelector) parseArgs(cmd *cobra.Command, args []string) error {
+	if len(args) == 0 {
+		return nil
+	}
+	if *s != (entrySelector{}) {
+		return cli.Usagef(cmd, "specify the config entry either with arguments or with -kind and -name, not both")
+	}
+	// Only a known kind is split off, so that a file path is never mistaken for an entry.
+	if kind, name, ok := strings.Cut(args[0], "/"); ok && len(args) == 1 && slices.Contains(entry.Kinds(), kind) {
+		args = []string{kind, name}
+	}
+	if len(args) != 2 {
+		return cli.Usagef(cmd, "expected KIND and NAME, got %s", cli.Pluralize(len(args), "argument", "arguments"))
+	}
+	s.kind, s.name = args[0], args[1]
+	return nil
+}
+
 func (s *entrySelector) validate(cmd *cobra.Command, altFlags string) error {
 	if s.kind == "" {
 		return cli.Usagef(cmd, "Must specify the -kind %sparameter", altFlags)
@@ -193,12 +213,13 @@ func newReadCommand(f *cli.Factory) *cobra.Command {
 		selected entrySelector
 	)
 	cmd := &cobra.Command{
-		Use:   "read [options]",
-		Short: "Show a config entry",
-		Long:  `Show a service mesh config entry as JSON, in a form that "ctl config write" accepts.`,
-		Example: `ctl config read -kind proxy-defaults -name global
+		Use:        "read [options] [KIND NAME]",
+		SuggestFor: []string{"describe", "get", "show"},
+		Short:      "Show a config entry",
+		Long:       `Show a service mesh config entry as JSON, in a form that "ctl config write" accepts.`,
+		Example: `ctl config read proxy-defaults global
 ctl config read -kind service-defaults -name web -o yaml`,
-		Args: cli.NoArguments,
+		Args: selected.parseArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if err := selected.validate(cmd, ""); err != nil {
 				return err
@@ -247,13 +268,21 @@ func newListCommand(f *cli.Factory) *cobra.Command {
 		kind, filter string
 	)
 	cmd := &cobra.Command{
-		Use:   "list [options]",
-		Short: "List config entries",
-		Long:  `List all service mesh config entries, or only those of one kind.`,
+		Use:        "list [options] [KIND]",
+		SuggestFor: []string{"ls"},
+		Short:      "List config entries",
+		Long:       `List all service mesh config entries, or only those of one kind.`,
 		Example: `ctl config list
-ctl config list -kind service-defaults -o table`,
-		Args: cli.NoArguments,
-		RunE: func(cmd *cobra.Command, _ []string) error {
+ctl config list service-defaults -o table`,
+		RunE: func(cmd *cobra.Command, args []string) error {
+			switch {
+			case len(args) > 1:
+				return cli.Usagef(cmd, "Too many arguments (expected at most 1, got %d)", len(args))
+			case len(args) == 1 && kind != "":
+				return cli.Usagef(cmd, "specify the kind either as an argument or with -kind, not both")
+			case len(args) == 1:
+				kind = args[0]
+			}
 			if _, err := conn.Client(); err != nil {
 				return err
 			}
@@ -305,12 +334,14 @@ func newDeleteCommand(f *cli.Factory) *cobra.Command {
 		cas      casFlags
 	)
 	cmd := &cobra.Command{
-		Use:   "delete [options]",
-		Short: "Delete a config entry",
-		Long:  `Delete a service mesh config entry. Identify the entry with -kind and -name, or with -filename.`,
-		Example: `ctl config delete -kind service-defaults -name web
+		Use:        "delete [options] [KIND NAME]",
+		SuggestFor: []string{"remove", "rm"},
+		Short:      "Delete a config entry",
+		Long: `Delete a service mesh config entry. Specify its kind and name as arguments or
+with -kind and -name, or read them from a file with -filename.`,
+		Example: `ctl config delete service-defaults web
 ctl config delete -filename web.hcl`,
-		Args: cli.NoArguments,
+		Args: selected.parseArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if file != "" {
 				if selected != (entrySelector{}) {

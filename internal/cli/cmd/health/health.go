@@ -35,7 +35,7 @@ type options struct {
 func NewCommand(f *cli.Factory) *cobra.Command {
 	o := &options{}
 	cmd := &cobra.Command{
-		Use:        "health [options] [service NAME|node NAME]",
+		Use:        "health [options] [SERVICE|service NAME|node NAME]",
 		SuggestFor: []string{"status"},
 		Short:      "Show what is failing in the cluster right now",
 		Long: `Show the current health of the cluster: the leader, the members, service and
@@ -46,7 +46,8 @@ responds.
 Use "service NAME" to list the checks for all instances of a service and the
 nodes they run on. Use "node NAME" to list the checks for a node and all of its
 services. Use -peer for a service imported from a cluster peer; each imported
-instance has a single check and no failure reason.
+instance has a single check and no failure reason. "ctl health NAME" is short
+for "ctl health service NAME".
 
 The reason is the part of the check output that explains the failure. In a
 terminal, it is truncated to fit the window. Use -o wide to see the full output.
@@ -72,6 +73,9 @@ ctl health service -peer west web
 ctl health node n2`,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			o.errOut = f.Streams.Err
+			if len(args) == 1 && args[0] != "service" && args[0] != "node" {
+				args = []string{"service", args[0]}
+			}
 			switch {
 			case o.peer != "" && (len(args) == 0 || args[0] != "service"):
 				return cli.Usagef(cmd, "-peer requires \"service NAME\": cluster peers share only services")

@@ -139,7 +139,7 @@ func TestSummary(t *testing.T) {
 			Name: "checks that cannot be read", Args: "health", Code: 12, Err: "Error reading checks: ",
 			Responses: responses{leaderURL: {Body: `"10.0.0.1:8300"`}, membersURL: {Body: `[]`}, anyURL: {Status: 403, Body: "Permission denied"}},
 		},
-		{Name: "unknown command", Args: "health web", Code: 1, Err: `unknown argument "web": expected "service NAME" or "node NAME"`},
+		{Name: "unknown command", Args: "health servce web", Code: 1, Err: `unknown argument "servce": expected "service NAME" or "node NAME"`},
 	})
 }
 
@@ -306,4 +306,18 @@ func withLeader(cases []clitest.Case) []clitest.Case {
 		}
 	}
 	return cases
+}
+
+func TestServiceShorthand(t *testing.T) {
+	clitest.Check(t, NewCommand, withLeader([]clitest.Case{
+		{
+			Name: "service", Args: "health web", Out: "No health checks found.\n",
+			Responses: responses{"GET /v1/health/service/web": {Body: `[{"Checks":[]}]`}},
+		},
+		{
+			Name: "unknown service", Args: "health web", Code: 13, Err: `Service "web" not found.`,
+			Responses: responses{"GET /v1/health/service/web": {Body: `[]`}},
+		},
+		{Name: "empty name", Args: "health ''", Code: 1, Err: "expected exactly one service name"},
+	}))
 }

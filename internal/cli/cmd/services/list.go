@@ -221,8 +221,9 @@ type showOptions struct {
 func newShowCommand(f *cli.Factory) *cobra.Command {
 	o := &showOptions{}
 	cmd := &cobra.Command{
-		Use:   "show [options] NAME",
-		Short: "Show a service's instances and failing checks",
+		Use:        "show [options] NAME",
+		SuggestFor: []string{"describe", "get", "info", "inspect", "read", "status"},
+		Short:      "Show a service's instances and failing checks",
 		Long: `Show the address and health of each instance of a service, along with any service
 or node checks that are not passing and the reason for each. To see the full
 check output, run "ctl health service -o wide". The JSON output matches

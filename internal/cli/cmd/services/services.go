@@ -12,7 +12,7 @@ import (
 	"fmt"
 	"io/fs"
 	"os"
-	"path/filepath"
+	"slices"
 	"strings"
 	"time"
 
@@ -55,13 +55,18 @@ type healthCheckFlags struct {
 func newRegisterCommand(f *cli.Factory) *cobra.Command {
 	o := &registerOptions{f: f}
 	cmd := &cobra.Command{
-		Use:   "register [options] [FILE...]",
-		Short: "Register services with the agent",
+		Use:        "register [options] [NAME|FILE...]",
+		SuggestFor: []string{"add", "create"},
+		Short:      "Register services with the agent",
 		Long: `Register services with the agent, using files or flags. Files contain service
 definitions in JSON or HCL, in the same format as the agent configuration; use
 "-" to read from stdin. Services persist across agent restarts until you
-deregister them.`,
-		Example: `ctl services register -name=web -port=8080 -tag=v1
+deregister them.
+
+You can pass the service name as an argument, together with a flag such as
+-port. The argument is treated as a file if that file exists, or if it contains
+a dot or a slash; use -name in those cases.`,
+		Example: `ctl services register web -port=8080 -tag=v1
 ctl services register -name=web -port=8080 -check-tcp=127.0.0.1:8080
 ctl services register web.json db.hcl`,
 		RunE: func(cmd *cobra.Command, args []string) error { return o.runRegister(cmd, args) },
@@ -88,6 +93,10 @@ ctl services register web.json db.hcl`,
 func (o *registerOptions) runRegister(cmd *cobra.Command, args []string) error {
 	var list []*serviceDefinition
 	var err error
+	// Without any service flag, the argument is more likely a mistyped directory than a service.
+	if o.name == "" && isServiceArgument(args) && len(o.changedServiceFlags(cmd)) > 0 {
+		o.name, args = args[0], nil
+	}
 	if len(args) > 0 {
 		if ignored := o.changedServiceFlags(cmd); len(ignored) > 0 {
 			// Consul ignores these flags, too, but without a warning.
@@ -98,7 +107,7 @@ func (o *registerOptions) runRegister(cmd *cobra.Command, args []string) error {
 		list, err = o.definitionFromFlags()
 	}
 	if err != nil {
-		return cli.Failf("Error: %w", err)
+		return cli.Failf("Error: %w%s", err, serviceFlagHint(args, "-name"))
 	}
 	client, err := o.conn.Client()
 	if err != nil {
@@ -142,19 +151,26 @@ func newDeregisterCommand(f *cli.Factory) *cobra.Command {
 		node   string
 	)
 	cmd := &cobra.Command{
-		Use:   "deregister [options] [FILE...]",
-		Short: "Deregister services from the agent",
+		Use:        "deregister [options] [ID|FILE...]",
+		SuggestFor: []string{"delete", "remove", "rm"},
+		Short:      "Deregister services from the agent",
 		Long: `Deregister services from the agent, either by ID or using the files they were
 registered from. Services defined in the agent's configuration files are
 registered again on the next reload.
 
+The argument is treated as a file if that file exists, or if it contains a dot
+or a slash; use -id in those cases.
+
 Use --node to remove a service on another node from the catalog. If that node
 has an agent, the agent also deregisters the service, either immediately or when
 it comes back online.`,
-		Example: `ctl services deregister -id=web
+		Example: `ctl services deregister web
 ctl services deregister -node=n2 -id=web
 ctl services deregister web.json`,
 		RunE: func(cmd *cobra.Command, args []string) error {
+			if id == "" && isServiceArgument(args) {
+				id, args = args[0], nil
+			}
 			list := []*serviceDefinition{{ID: id}}
 			switch {
 			case (id == "") == (len(args) == 0):
@@ -166,7 +182,7 @@ ctl services deregister web.json`,
 			case len(args) > 0:
 				var err error
 				if list, err = loadDefinitions(f, args); err != nil {
-					return cli.Failf("Error: %w%s", err, idFlagHint(args))
+					return cli.Failf("Error: %w%s", err, serviceFlagHint(args, "-id"))
 				}
 			}
 			client, err := conn.Client()
@@ -199,16 +215,27 @@ ctl services deregister web.json`,
 	return cmd
 }
 
-// idFlagHint returns a line that suggests -id for the first argument that is not a file but could be a service ID, or
-// "".
-func idFlagHint(args []string) string {
-	for _, a := range args {
-		if _, err := os.Stat(a); errors.Is(err, fs.ErrNotExist) && a == filepath.Base(a) && filepath.Ext(a) == "" {
-			return fmt.Sprintf("\nArguments are treated as file names. To deregister the service with ID %s, run `ctl services "+
-				"deregister -id %s`", a, a)
-		}
+// isPlainWord reports whether arg could be a service name rather than a path, a file name or a pattern.
+func isPlainWord(arg string) bool {
+	return arg != "" && arg[0] != '-' && !strings.ContainsAny(arg, `./\~*?[`)
+}
+
+// isServiceArgument reports whether args is a single service name or ID. An existing file takes precedence.
+func isServiceArgument(args []string) bool {
+	if len(args) != 1 || !isPlainWord(args[0]) {
+		return false
 	}
-	return ""
+	_, err := os.Lstat(args[0])
+	return errors.Is(err, fs.ErrNotExist)
+}
+
+// serviceFlagHint returns a line that suggests flag for the first argument that could be a service, or "".
+func serviceFlagHint(args []string, flag string) string {
+	i := slices.IndexFunc(args, isPlainWord)
+	if i < 0 {
+		return ""
+	}
+	return fmt.Sprintf("\n%q was treated as a file name. If it is a service, use `%s %s` instead.", args[i], flag, args[i])
 }
 
 // nodeNameTimeout limits the wait for a node name, which is only informational.

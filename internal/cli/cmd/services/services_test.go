@@ -104,7 +104,6 @@ func TestInvalidInputIsRejected(t *testing.T) {
 			Err: "Error: standard input:1:11: not valid HCL: Unknown token: 1:11 ASSIGN =; fix the syntax; if the file is JSON, rename it to .json\n"},
 		{Name: "address with a port", Args: "services register -name x -address 10.0.0.1:80", Code: 1, Err: "Error: Invalid Service address \"10.0.0.1:80\": it carries a port. Use -port flag instead\n"},
 		{Name: "metadata that is no pair", Args: "services register -name x -meta rack", Code: 1, Err: "Error: invalid -meta \"rack\": expected KEY=VALUE\n"},
-		{Name: "an id instead of a file", Args: "services deregister web", Code: 1, Err: "Error: web: cannot read: no such file or directory; check that the path exists and is readable by the current user\nArguments are treated as file names. To deregister the service with ID web, run `ctl services deregister -id web`\n"},
 		{Name: "two kinds of check", Args: "services register -name x -check-http http://x -check-ttl 5s", Code: 1, Err: "Error: -check-http and -check-ttl are mutually exclusive; use a file to define multiple checks\n"},
 		{Name: "interval without a check", Args: "services register -name x -check-interval 5s", Code: 1, Err: "Error: -check-interval requires -check-http or -check-tcp\n"},
 		{Name: "interval without a unit", Args: "services register -name x -check-tcp x:1 -check-interval 5", Code: 1, Err: "Error: invalid -check-interval \"5\": expected a duration with a unit, such as \"10s\"\n"},
@@ -125,6 +124,7 @@ func TestDeregisterOnAnotherNode(t *testing.T) {
 	}
 	clitest.Check(t, services.NewCommand, []clitest.Case{
 		{Name: "there", Args: "services deregister -node=n2 -id=web", Responses: node, Out: "Deregistered service: web\n"},
+		{Name: "id as an argument", Args: "services deregister web -node=n2", Responses: node, Out: "Deregistered service: web\n"},
 		{Name: "no such id", Args: "services deregister -node=n2 -id=db", Code: 1, Responses: node, Err: "Error deregistering service \"db\": service ID not found on node \"n2\"\n"},
 		{Name: "no such node", Args: "services deregister -node=n3 -id=db", Code: 1, Responses: node, Err: "Error deregistering service \"db\": node \"n3\" not found in the catalog\n"},
 		{Name: "no id", Args: "services deregister -node=n2", Code: 1, Err: "Error: service deregistration requires either -id or files\n"},
@@ -163,6 +163,43 @@ func TestNodeIsReportedForAContext(t *testing.T) {
 		c.want.Err = strings.ReplaceAll(c.want.Err, "@", agent.URL)
 		if got := clitest.Do(t, services.NewCommand, run); got != c.want {
 			t.Errorf("services %s:\n got %+v\nwant %+v", c.args, got, c.want)
+		}
+	}
+}
+
+func TestServiceAsArgument(t *testing.T) {
+	t.Chdir(t.TempDir())
+	if err := os.Mkdir("conf", 0o700); err != nil {
+		t.Fatal(err)
+	}
+	if err := os.WriteFile("conf/db.json", []byte(`{"service":{"name":"db"}}`), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	const deregister = "PUT /v1/agent/service/deregister/"
+	for _, c := range []struct{ args, sent, err string }{
+		{"register web --port 80", register + ` {"Name":"web","Port":80}`, ""},
+		{"register conf -port 80", register + ` {"name":"db"}`, "-port ignored"},
+		{"register web", "", "use `-name web`"},
+		{"register web -name db", "", "web: cannot read"},
+		{"register web db -port 80", "", "web: cannot read"},
+		{"register web.json -port 80", "", "web.json: cannot read"},
+		{"register ./web -port 80", "", "web: cannot read"},
+		{"register * -port 80", "", "*: cannot read"},
+		{"deregister web1", deregister + "web1", ""},
+		{"deregister conf", deregister + "db", ""},
+		{"deregister web1 -id db", "", "either -id or files"},
+		{"deregister web1 db", "", "use `-id web1`"},
+		{"deregister web1.json", "", "web1.json: cannot read"},
+		{"deregister ./web1", "", "web1: cannot read"},
+		{"deregister conf -node n2", "", "-node requires -id"},
+	} {
+		r, requests := runAndRecordRequests(t, strings.Fields("services "+c.args)...)
+		sent := ""
+		for _, q := range requests {
+			sent += strings.TrimSpace(q.Line + " " + q.Body)
+		}
+		if sent != c.sent || (r.Code == 0) != (c.sent != "") || !strings.Contains(r.Err, c.err) {
+			t.Errorf("services %s: sent %q with %+v, want %q and error %q", c.args, sent, r, c.sent, c.err)
 		}
 	}
 }
