@@ -68,8 +68,11 @@ func (c *Config) deriveDefaults(out *hclfile.Report) {
 	if c.LogLevel == "ERR" {
 		c.LogLevel = "ERROR"
 	}
+	if c.Bootstrap && c.Server && !c.DevMode { // before bootstrap_expect = 1 becomes bootstrap, which needs no warning
+		out.Warn(c.Origin("bootstrap"), "bootstrap", "this server can elect itself leader, so setting this on more "+
+			"than one server can split the cluster; use bootstrap_expect instead")
+	}
 	if c.BootstrapExpect == 1 {
-		out.Warn(c.Origin("bootstrap_expect"), "bootstrap_expect", "BootstrapExpect is set to 1; this is the same as Bootstrap mode.")
 		c.Bootstrap, c.BootstrapExpect = true, 0
 	}
 	c.deriveCADefaults()

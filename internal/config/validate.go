@@ -121,9 +121,6 @@ func (v validator) validateServerAndBootstrap() {
 	case c.Bootstrap && !c.Server:
 		v.addProblem([]string{"bootstrap", "server"}, "set server = true, or remove this setting from client agents", "'bootstrap = true' requires 'server = true'")
 	}
-	if c.Bootstrap && c.Server && !c.DevMode {
-		v.addWarning("bootstrap", "Bootstrap mode enabled! Do not enable unless necessary")
-	}
 	if c.BootstrapExpect > 1 && c.Server {
 		v.warnBootstrapExpect()
 	}
@@ -138,11 +135,10 @@ func (v validator) validateServerAndBootstrap() {
 func (v validator) warnBootstrapExpect() {
 	n := v.c.BootstrapExpect
 	if n == 2 {
-		v.addWarning("bootstrap_expect", "A cluster with 2 servers will provide no failure tolerance. See https://developer.hashicorp.com/consul/docs/architecture/consensus#deployment-table")
+		v.addWarning("bootstrap_expect", "a cluster with 2 servers loses quorum if either one fails; use 3 or 5 servers")
 	} else if n%2 == 0 {
-		v.addWarning("bootstrap_expect", "A cluster with an even number of servers does not achieve optimum fault tolerance.")
+		v.addWarning("bootstrap_expect", "%d servers tolerate no more failures than %d; use an odd number of servers", n, n-1)
 	}
-	v.addWarning("bootstrap_expect", "bootstrap_expect > 0: expecting %d servers", n)
 }
 
 // validateNodeAndDatacenter validates the names of this agent and its datacenter.
@@ -158,7 +154,8 @@ func (v validator) validateNodeAndDatacenter() {
 		v.addProblem([]string{key}, "use a different name", "%s can only contain lowercase alphanumeric, - or _ characters. received: %q", key, name)
 	}
 	if strings.Contains(c.Datacenter, "_") {
-		v.addWarning("datacenter", "%q contains an underscore, which is not valid in certificate names", c.Datacenter)
+		v.addWarning("datacenter", "%q contains an underscore, so `ctl tls cert create` cannot issue certificates "+
+			"for this datacenter; use a hyphen instead if you plan to enable TLS", c.Datacenter)
 	}
 	if c.NodeID != "" {
 		if id, err := uuid.Parse(c.NodeID); err != nil || len(c.NodeID) != 36 {

@@ -41,7 +41,7 @@ func TestValidate(t *testing.T) {
 		{"valid", "@/good.json", 0, "Configuration is valid!\n", "", false},
 		{"valid and quiet", "-quiet @/good.json", 0, "", "", true},
 		{"directory of both formats", "@/dir", 0, "Configuration is valid!\n", "", false},
-		{"warnings come first", "@/warns.json", 0, "@/warns.json:1:", "", false},
+		{"warnings come first", "@/warns.json", 0, "warning: @/warns.json:1:", "", false},
 		{"warnings and quiet", "-quiet @/warns.json", 0, "", "", true},
 		{"unknown key", "@/bad.json", 1, "", "Config validation failed: @/bad.json:1:", true},
 		{"nearest key", "@/bad.json", 1, "", `did you mean "server"?`, true},
@@ -68,6 +68,20 @@ func TestValidate(t *testing.T) {
 				t.Errorf("standard error %q, want %q", got.Err, here(c.err))
 			}
 		})
+	}
+}
+
+func TestCorrectServerHasNoWarnings(t *testing.T) {
+	for _, servers := range []int{1, 3, 5} {
+		file := filepath.Join(t.TempDir(), "server.json")
+		text := fmt.Sprintf(`{"data_dir": "/tmp/ctl", "bind_addr": "127.0.0.1", "server": true, "bootstrap_expect": %d}`, servers)
+		if err := os.WriteFile(file, []byte(text), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		want := clitest.Result{Out: "Configuration is valid!\n"}
+		if got := clitest.Do(t, NewCommand, clitest.Run{Args: []string{"validate", file}}); got != want {
+			t.Errorf("validate of %s: got %+v, want %+v", text, got, want)
+		}
 	}
 }
 
