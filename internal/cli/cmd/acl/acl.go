@@ -394,7 +394,7 @@ set.`,
 	var change *cli.Change
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if len(args) != 2 {
-			return cli.Usagef(cmd, "expected a token type and a SecretID (got %d arguments)", len(args))
+			return cli.Usagef(cmd, "expected a token type and a SecretID (got %s)", cli.Pluralize(len(args), "argument", "arguments"))
 		}
 		client, err := conn.Client()
 		if err != nil {

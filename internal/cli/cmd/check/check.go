@@ -410,7 +410,7 @@ func (o *options) checkRaftLogLag(servers []*health.Server) result {
 	r.Value = &v
 	r.Message = "no server is behind the leader"
 	if gap > 0 {
-		r.Message = fmt.Sprintf("%s is %d entries behind the leader", slowest, gap)
+		r.Message = fmt.Sprintf("%s is %s behind the leader", slowest, cli.Pluralize(int(gap), "entry", "entries"))
 	}
 	switch {
 	case gap >= o.gapCritical:

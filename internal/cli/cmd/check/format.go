@@ -67,7 +67,7 @@ func writeNagios(w io.Writer, overall health.Level, results []result) {
 	}
 	text := strings.Join(problems, "; ")
 	if text == "" {
-		text = fmt.Sprintf("%d checks passed", len(results))
+		text = cli.Pluralize(len(results), "check", "checks") + " passed"
 	}
 	fmt.Fprintf(w, "CTL %s - %s | %s\n", overall, text, strings.Join(perf, " "))
 	for _, r := range results {

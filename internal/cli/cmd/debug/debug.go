@@ -439,7 +439,7 @@ func (o *options) saveBundle(b *bundle, target string) error {
 	case b.index.Interrupted:
 		fmt.Fprintln(o.f.Streams.Err, "The capture was interrupted. The data captured so far has been saved.")
 	}
-	o.printf("Removed secrets in %d places; see scrubbed.json", b.index.Scrubbed)
+	o.printf("Removed secrets in %s; see scrubbed.json", cli.Pluralize(b.index.Scrubbed, "place", "places"))
 	if o.archive {
 		o.printf("==> Saved debug archive: %s", target)
 	} else {

@@ -11,6 +11,7 @@ import (
 
 	"github.com/ctl-sh/ctl/internal/api"
 	"github.com/ctl-sh/ctl/internal/api/health"
+	"github.com/ctl-sh/ctl/internal/cli"
 	consulapi "github.com/hashicorp/consul/api"
 )
 
@@ -109,7 +110,8 @@ func (c *clusterState) diagnoseNoLeader(evidence []string) finding {
 			}
 		}
 		if !c.localDCViews()[0].filtered {
-			f.Evidence = append(f.Evidence, fmt.Sprintf("%s sees %d live servers", c.localDCViews()[0].nameAndAddress(), servers))
+			f.Evidence = append(f.Evidence, fmt.Sprintf("%s sees %s", c.localDCViews()[0].nameAndAddress(),
+				cli.Pluralize(servers, "live server", "live servers")))
 		}
 		if expect != "" {
 			f.Evidence = append(f.Evidence, "bootstrap_expect is "+expect)

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/ctl-sh/ctl/internal/api"
+	"github.com/ctl-sh/ctl/internal/cli"
 )
 
 // Clock skew limits. The Date header is truncated to seconds, so smaller differences cannot be measured.
@@ -100,7 +101,7 @@ func formatDaysOrHours(d time.Duration) string {
 	if d >= 2*day {
 		return fmt.Sprintf("%d days", d/day)
 	}
-	return fmt.Sprintf("%d hours", d/time.Hour)
+	return cli.Pluralize(int(d/time.Hour), "hour", "hours")
 }
 
 // Thresholds for the data directory's disk.

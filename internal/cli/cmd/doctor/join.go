@@ -12,6 +12,7 @@ import (
 	consulapi "github.com/hashicorp/consul/api"
 
 	"github.com/ctl-sh/ctl/internal/api"
+	"github.com/ctl-sh/ctl/internal/cli"
 )
 
 // maxKeyRejectionAge is how long a rejection is considered current. An agent that cannot join retries every 30 seconds,
@@ -119,7 +120,8 @@ func (v *agentView) detectOwnGossipKeyMismatch(mismatchFor func(netip.Addr) *key
 			if len(k.evidence) >= maxEvidence {
 				continue
 			}
-			k.evidence = append(k.evidence, fmt.Sprintf("%s failed to join after %d attempts: %s: %s", v.nameAndAddress(), j.Attempts, f.Address, collapseWhitespace(f.Error)))
+			k.evidence = append(k.evidence, fmt.Sprintf("%s failed to join after %s: %s: %s", v.nameAndAddress(),
+				cli.Pluralize(j.Attempts, "attempt", "attempts"), f.Address, collapseWhitespace(f.Error)))
 		}
 	}
 }
@@ -267,7 +269,8 @@ func (v *agentView) joinFailures() []string {
 	for _, j := range v.gossipDiagnosis().Joins {
 		for _, f := range j.Failures {
 			if j.Pool == "lan" && j.State != "joined" {
-				list = append(list, fmt.Sprintf("%s failed to join after %d attempts: %s: %s", v.nameAndAddress(), j.Attempts, f.Address, collapseWhitespace(f.Error)))
+				list = append(list, fmt.Sprintf("%s failed to join after %s: %s: %s", v.nameAndAddress(),
+					cli.Pluralize(j.Attempts, "attempt", "attempts"), f.Address, collapseWhitespace(f.Error)))
 			}
 		}
 	}

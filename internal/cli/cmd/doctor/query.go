@@ -216,7 +216,8 @@ func (o *options) queryRemainingMembers(ctx context.Context, c *clusterState) {
 	others := c.unqueriedMembers()
 	if n := len(others) - maxDiscoveredMembers; n > 0 {
 		others = others[:maxDiscoveredMembers]
-		c.unchecked = append(c.unchecked, fmt.Sprintf("%d members: -all queries at most %d members, servers first; use -addr to add more", n, maxDiscoveredMembers))
+		c.unchecked = append(c.unchecked, fmt.Sprintf("%s: -all queries at most %d members, servers first; use -addr to add more",
+			cli.Pluralize(n, "member", "members"), maxDiscoveredMembers))
 	}
 	first, before := c.reachableViews()[0], len(c.views)
 	if !first.hasACLsEnabled() {
@@ -511,7 +512,8 @@ func (o *options) readClusterWideState(ctx context.Context, c *clusterState) {
 		c.markUnchecked("service subsets", err)
 	}
 	if c.subsets != nil && c.subsets.unread > 0 {
-		c.unchecked = append(c.unchecked, fmt.Sprintf("%d service subsets: at most %d are checked", c.subsets.unread, maxSubsets))
+		c.unchecked = append(c.unchecked, fmt.Sprintf("%s: at most %d are checked",
+			cli.Pluralize(c.subsets.unread, "service subset", "service subsets"), maxSubsets))
 	}
 	if c.autopilot == nil {
 		why := errNoLeader

@@ -5,6 +5,7 @@ import (
 
 	"github.com/ctl-sh/ctl/internal/api/clusterhealth"
 	"github.com/ctl-sh/ctl/internal/api/health"
+	"github.com/ctl-sh/ctl/internal/cli"
 )
 
 // summarizeServers describes the servers in one line, such as "Leader s1; 3 of 3 servers, failure tolerance 1". It returns "" if
@@ -31,8 +32,8 @@ func checkTooFewServers(c *clusterState) []finding {
 		Severity: warning, Check: "servers", Summary: fmt.Sprintf("The cluster has fewer servers than expected: %s.", s),
 		Evidence: []string{fmt.Sprintf("%s is %d, but the current voter count is %d", s.WantedBy, s.Wanted, s.Voters)},
 		Fix: fmt.Sprintf("Restart or replace the missing server (see docs/how-to/replace-a-server.md). If you intend to run "+
-			"%d servers, run `ctl operator autopilot set-config -min-quorum %d`.",
-			s.Voters, s.Voters),
+			"%s, run `ctl operator autopilot set-config -min-quorum %d`.",
+			cli.Pluralize(s.Voters, "server", "servers"), s.Voters),
 	}
 	if len(s.Removed) > 0 {
 		f.Evidence = append(f.Evidence, "failed or left: "+health.FormatNames(s.DescribeMissing()))

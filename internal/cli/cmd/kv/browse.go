@@ -268,7 +268,7 @@ func (o *treeOptions) renderTree(prefix string, root *treeNode) cli.Document[*tr
 		}
 		fmt.Fprintln(w, name)
 		root.drawChildren(w, "", o.depth)
-		_, err := fmt.Fprintf(w, "\n%d keys\n", root.Keys)
+		_, err := fmt.Fprintf(w, "\n%s\n", cli.Pluralize(root.Keys, "key", "keys"))
 		return err
 	}}
 }
@@ -324,7 +324,7 @@ func (b *treeNode) drawChildren(w io.Writer, indent string, maxDepth int) {
 		collapsed := maxDepth != 0 && c.Depth >= maxDepth && len(c.children) > 0
 		fmt.Fprint(w, indent, connector, iostreams.EscapeLine(c.name))
 		if collapsed {
-			fmt.Fprintf(w, " (%d keys)", c.Keys)
+			fmt.Fprintf(w, " (%s)", cli.Pluralize(c.Keys, "key", "keys"))
 		}
 		fmt.Fprintln(w)
 		if !collapsed {

@@ -61,7 +61,7 @@ reports its progress and exits with code 14. Run it again to resume.`
 func configureCopyCommand(f *cli.Factory, o *copyOptions, cmd *cobra.Command) *cobra.Command {
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if len(args) != 2 {
-			return cli.Usagef(cmd, "expected FROM and TO, got %d arguments", len(args))
+			return cli.Usagef(cmd, "expected FROM and TO, got %s", cli.Pluralize(len(args), "argument", "arguments"))
 		}
 		return o.runCopy(cmd, trimLeadingSlash(args[0]), trimLeadingSlash(args[1]))
 	}
@@ -139,7 +139,7 @@ func (o *copyOptions) runCopy(cmd *cobra.Command, from, to string) error {
 			overwritten++
 		}
 	}
-	action := fmt.Sprintf("%s %d keys from %s to %s", verb, len(plan), from, to)
+	action := fmt.Sprintf("%s %s from %s to %s", verb, cli.Pluralize(len(plan), "key", "keys"), from, to)
 	if overwritten > 0 {
 		action += fmt.Sprintf(", and overwrite %d of them", overwritten)
 		o.change.RequireConfirmation()

@@ -109,7 +109,7 @@ func formatSizeAndFlags(s *valueSummary) string {
 	if s == nil {
 		return ""
 	}
-	text := fmt.Sprintf("%d bytes", s.Bytes)
+	text := cli.Pluralize(s.Bytes, "byte", "bytes")
 	if s.Bytes == 1 {
 		text = "1 byte"
 	}

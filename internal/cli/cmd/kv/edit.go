@@ -214,7 +214,7 @@ func (o *editOptions) saveWithCAS(ctx context.Context, kv *api.KV, original *api
 	if current.ModifyIndex == 0 {
 		stored = []byte("(the key no longer exists)")
 	} else if !utf8.Valid(stored) {
-		stored = fmt.Appendf(nil, "(%d bytes of binary data)", len(stored))
+		stored = fmt.Appendf(nil, "(%s of binary data)", cli.Pluralize(len(stored), "byte", "bytes"))
 	}
 	fmt.Fprintf(o.f.Streams.Err, "Current value (index %d; you started editing at index %d):\n%s\nYour draft:\n%s\n",
 		current.ModifyIndex, original.ModifyIndex, prefixLinesWithBar(stored), prefixLinesWithBar(value))

@@ -188,7 +188,7 @@ func TestCopy(t *testing.T) {
 			WantRequests: []string{"GET /v1/kv/a/?recurse=", "GET /v1/kv/b/?recurse="},
 		},
 		{
-			Name: "force wants to be sure", Args: "kv cp -force a b", Code: 1, Err: "To copy 1 keys from a to b, and overwrite 1 of them",
+			Name: "force wants to be sure", Args: "kv cp -force a b", Code: 1, Err: "To copy 1 key from a to b, and overwrite 1 of them",
 			Responses: map[string]clitest.Response{"GET /v1/kv/a": listResponse(pairJSON("a", "1", 5)), "GET /v1/kv/b": listResponse(pairJSON("b", "2", 7))},
 		},
 		{
@@ -229,7 +229,7 @@ func TestCopy(t *testing.T) {
 		},
 		{Name: "into itself", Args: "kv mv -recurse a/ a/b/", Code: 1, Err: `"a/" and "a/b/" overlap`},
 		{Name: "the same", Args: "kv cp a /a", Code: 1, Err: "FROM and TO are the same\n"},
-		{Name: "one argument", Args: "kv cp a", Code: 1, Err: "expected FROM and TO, got 1 arguments\n"},
+		{Name: "one argument", Args: "kv cp a", Code: 1, Err: "expected FROM and TO, got 1 argument\n"},
 		{Name: "a whole prefix by mistake", Args: "kv cp '' b", Code: 1, Err: "FROM and TO must not be empty; use -recurse to copy all keys under a prefix\n"},
 	})
 }

@@ -119,7 +119,8 @@ func (o *mirrorOptions) runMirror(ctx context.Context, spec kvmirror.Spec) error
 		return mirrorError(spec, err)
 	}
 	s, _ := plan.State()
-	action := fmt.Sprintf("write %d keys under %s from datacenter %s", s.Written, spec.Target, spec.Datacenter)
+	action := fmt.Sprintf("write %s under %s from datacenter %s",
+		cli.Pluralize(s.Written, "key", "keys"), spec.Target, spec.Datacenter)
 	if s.Deleted > 0 {
 		action += fmt.Sprintf(", and delete %d that do not exist there", s.Deleted)
 		o.change.RequireConfirmation()
@@ -170,7 +171,8 @@ func mirrorError(spec kvmirror.Spec, err error) error {
 
 func (o *mirrorOptions) printSyncStatus(m *kvmirror.Mirror) error {
 	s, _ := m.State()
-	return o.change.Printf("Up to date: %d keys. Written: %d, deleted: %d", s.Keys, s.Written, s.Deleted)
+	return o.change.Printf("Up to date: %s. Written: %d, deleted: %d",
+		cli.Pluralize(s.Keys, "key", "keys"), s.Written, s.Deleted)
 }
 
 // watchSyncStatus prints changes and failures until ctx is done.

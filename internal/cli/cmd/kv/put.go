@@ -73,7 +73,7 @@ func (o *putOptions) runPut(cmd *cobra.Command, args []string) error {
 	if err != nil {
 		return err
 	}
-	if ok, err := o.change.Begin("write %d bytes to key %s", len(entry.Value), entry.Key); !ok {
+	if ok, err := o.change.Begin("write %s to key %s", cli.Pluralize(len(entry.Value), "byte", "bytes"), entry.Key); !ok {
 		return err
 	}
 	kv, write := client.KV(), o.conn.WriteOptions(cmd.Context())

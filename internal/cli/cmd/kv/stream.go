@@ -133,5 +133,6 @@ func (c *progressReader) Read(p []byte) (int, error) {
 }
 
 func truncatedResponseError(keysRead int, err error) error {
-	return fmt.Errorf("Error querying Consul agent: the response ended after %d keys: %w", keysRead, err) //nolint:staticcheck // begins as Consul's text does
+	keys := cli.Pluralize(keysRead, "key", "keys")
+	return fmt.Errorf("Error querying Consul agent: the response ended after %s: %w", keys, err) //nolint:staticcheck // begins as Consul's text does
 }

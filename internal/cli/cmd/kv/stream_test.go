@@ -99,8 +99,8 @@ func TestReadsAreConstantInMemory(t *testing.T) {
 // TestTruncatedResponses checks that a truncated response is not mistaken for a complete one.
 func TestTruncatedResponses(t *testing.T) {
 	for _, c := range []struct{ name, args, body, out, err string }{
-		{"in a key", "kv get -recurse a", `[{"Key":"a","Value":"MQ=="},{"Key":`, "a:1\n", "Error querying Consul agent: the response ended after 1 keys: unexpected EOF\n"},
-		{"behind a key", "kv get -recurse a", `[{"Key":"a","Value":"MQ=="}`, "a:1\n", "Error querying Consul agent: the response ended after 1 keys: "},
+		{"in a key", "kv get -recurse a", `[{"Key":"a","Value":"MQ=="},{"Key":`, "a:1\n", "Error querying Consul agent: the response ended after 1 key: unexpected EOF\n"},
+		{"behind a key", "kv get -recurse a", `[{"Key":"a","Value":"MQ=="}`, "a:1\n", "Error querying Consul agent: the response ended after 1 key: "},
 		{"export stays open", "kv export", `[{"Key":"a","Value":"MQ=="}`, "[\n\t{\n\t\t\"key\": \"a\",\n\t\t\"flags\": 0,\n\t\t\"value\": \"MQ==\"\n\t}", "Error querying Consul agent: the response ended"},
 		{"no JSON", "kv get -recurse a", `<html>`, "", "Error querying Consul agent: read keys: invalid character '<'"},
 		{"null", "kv get -recurse a", `null`, "", ""},

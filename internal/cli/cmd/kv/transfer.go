@@ -126,7 +126,7 @@ func (o *importOptions) runImport(cmd *cobra.Command, args []string) error {
 	if err != nil {
 		return err
 	}
-	if ok, err := o.change.Begin("write %d keys", len(pairs)); !ok {
+	if ok, err := o.change.Begin("write %s", cli.Pluralize(len(pairs), "key", "keys")); !ok {
 		return err
 	}
 	work := cli.Work{What: "Importing", Unit: "keys", Items: int64(len(pairs))}

@@ -137,7 +137,8 @@ func (o *certOptions) runCertCreate(cmd *cobra.Command) error {
 	if err != nil {
 		return err
 	}
-	if ok, err := o.change.Begin("create a %s certificate, valid for %d days and signed by %s, in %s and %s", req.Role, o.days, caFile, certFile, keyFile); !ok {
+	if ok, err := o.change.Begin("create a %s certificate, valid for %s and signed by %s, in %s and %s",
+		req.Role, cli.Pluralize(o.days, "day", "days"), caFile, certFile, keyFile); !ok {
 		return err
 	}
 	return o.issueAndSave(ca, req, certFile, keyFile, fmt.Sprintf("==> Using %s and %s", caFile, caKeyFile))

@@ -88,7 +88,8 @@ func (o *caOptions) runCACreate(cmd *cobra.Command) error {
 	if err := checkFilesAbsent(certFile, keyFile); err != nil {
 		return err
 	}
-	if ok, err := o.change.Begin("create a CA for the domain %s, valid for %d days, in %s and %s", domain, o.days, certFile, keyFile); !ok {
+	if ok, err := o.change.Begin("create a CA for the domain %s, valid for %s, in %s and %s",
+		domain, cli.Pluralize(o.days, "day", "days"), certFile, keyFile); !ok {
 		return err
 	}
 	ca, err := certgen.NewCA(certgen.CAOptions{

@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/ctl-sh/ctl/internal/api/clusterhealth"
+	"github.com/ctl-sh/ctl/internal/cli"
 	"github.com/hashicorp/consul/api"
 )
 
@@ -231,6 +232,7 @@ func (k kvCondition) queryAndEvaluate(client *api.Client, q *api.QueryOptions) (
 		return true, "the value matches", meta.LastIndex, nil
 	default:
 		// The value is omitted: it may be a secret, and this text may be logged.
-		return false, fmt.Sprintf("the key has a different value (%d bytes)", len(pair.Value)), meta.LastIndex, nil
+		size := cli.Pluralize(len(pair.Value), "byte", "bytes")
+		return false, fmt.Sprintf("the key has a different value (%s)", size), meta.LastIndex, nil
 	}
 }

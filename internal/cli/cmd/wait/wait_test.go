@@ -131,7 +131,7 @@ func TestWait(t *testing.T) {
 		{
 			name: "time runs out while it blocks", args: "-timeout=100ms kv a=y", code: 15,
 			responses: []response{{index: 4, body: `[{"Key":"a","Value":"eA=="}]`}},
-			err:       "Condition not met after 100ms (-timeout): kv a=y. Last state: the key has a different value (1 bytes)\n",
+			err:       "Condition not met after 100ms (-timeout): kv a=y. Last state: the key has a different value (1 byte)\n",
 		},
 		{
 			name: "a refused token ends it at once", args: "kv a", code: 12,
