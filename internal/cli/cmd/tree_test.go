@@ -319,7 +319,7 @@ func TestEveryCommandIsReadOrChange(t *testing.T) {
 // the exceptions.
 func TestReadsHaveWatch(t *testing.T) {
 	without := map[string]string{
-		"acl explain": "answers a question", "acl refused": "asks all agents", "acl templated-policy list": "shows constants", "acl templated-policy read": "the same", "acl templated-policy preview": "the same",
+		"acl explain": "answers a question", "acl denied": "asks all agents", "acl templated-policy list": "shows constants", "acl templated-policy read": "the same", "acl templated-policy preview": "the same",
 		"acl policy read": "shows a definition", "acl role read": "the same", "acl token read": "the same", "acl auth-method read": "the same", "acl binding-rule read": "the same",
 		"intention check": "answers a question", "intention get": "shows a definition",
 		"check":          "the plugin of a monitoring system, which repeats it",

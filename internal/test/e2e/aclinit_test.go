@@ -161,7 +161,7 @@ func TestAccessControlIsIntroducedWithoutInterruption(t *testing.T) {
 		t.Errorf("%d agents got their tokens, want 4:\n%s", n, out)
 	}
 	awaitProgress()
-	if out := run("acl", "refused"); !strings.Contains(out, "key:write") {
+	if out := run("acl", "denied"); !strings.Contains(out, "key:write") {
 		t.Errorf("what would be refused lacks the writes of the watcher, which has no token yet:\n%s", out)
 	}
 	run("acl", "policy", "create", "-name=config", `-rules=key_prefix "config/" { policy = "write" }`)

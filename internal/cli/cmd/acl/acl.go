@@ -24,7 +24,7 @@ func NewCommand(f *cli.Factory) *cobra.Command {
 ctl acl policy create -name deploy -rules @deploy.hcl
 ctl acl token create -policy-name deploy
 ctl acl explain -token=SECRET key:write config/web`,
-		newBootstrapCommand(f), newInitCommand(f), newRefusedCommand(f), newEnforceCommand(f), newExplainCommand(f), newSetAgentTokenCommand(f),
+		newBootstrapCommand(f), newInitCommand(f), newDeniedCommand(f), newEnforceCommand(f), newExplainCommand(f), newSetAgentTokenCommand(f),
 		cli.Group("policy", "Manage ACL policies", "ctl acl policy list\nctl acl policy create -name deploy -rules @deploy.hcl", newPolicyWriteCommand(f, false), newPolicyWriteCommand(f, true), policies.newListCommand(f), policies.newReadCommand(f), policies.newDeleteCommand(f)),
 		cli.Group("role", "Manage ACL roles", "ctl acl role list\nctl acl role create -name ops -policy-name deploy", newRoleWriteCommand(f, false), newRoleWriteCommand(f, true), roles.newListCommand(f), roles.newReadCommand(f), roles.newDeleteCommand(f)),
 		cli.Group("token", "Manage ACL tokens", "ctl acl token list\nctl acl token create -policy-name deploy", newTokenCreateCommand(f), newTokenUpdateCommand(f), newTokenCloneCommand(f), tokens.newListCommand(f), newTokenReadCommand(f), tokens.newDeleteCommand(f)),

@@ -43,7 +43,7 @@ func (i *aclRollout) fetchPhaseUnlessConfigured(ctx context.Context) (api.ACLPha
 	return p, err
 }
 
-// aclRollout holds the state of one `ctl acl init`, `ctl acl refused` or `ctl acl enforce` run.
+// aclRollout holds the state of one `ctl acl init`, `ctl acl denied` or `ctl acl enforce` run.
 type aclRollout struct {
 	f         *cli.Factory
 	conn      *cli.Conn
@@ -64,7 +64,7 @@ func newInitCommand(f *cli.Factory) *cobra.Command {
   - puts the servers in permissive mode, where requests that lack permissions
     are recorded but still allowed
 
-Next, create tokens for your applications. Run "ctl acl refused" to see which
+Next, create tokens for your applications. Run "ctl acl denied" to see which
 requests still lack permissions, then "ctl acl enforce" to start denying them.
 If any agents were unreachable, run this command again.
 
@@ -114,7 +114,7 @@ func (i *aclRollout) runInit(ctx context.Context) (err error) {
 	if phase.Phase == "enforcing" {
 		return nil
 	}
-	return i.change.Printf("Next, create tokens for your applications (see `ctl acl token create -h`). Run `ctl acl refused` " +
+	return i.change.Printf("Next, create tokens for your applications (see `ctl acl token create -h`). Run `ctl acl denied` " +
 		"to list requests that lack permissions, then `ctl acl enforce` to start denying them.")
 }
 
@@ -437,14 +437,15 @@ var violationsView = cli.View[permissionViolation]{
 	},
 }
 
-func newRefusedCommand(f *cli.Factory) *cobra.Command {
+func newDeniedCommand(f *cli.Factory) *cobra.Command {
 	i := &aclRollout{f: f}
 	cmd := &cobra.Command{
-		Use: "refused [options]", Short: "List requests that `ctl acl enforce` would deny", Args: cli.NoArguments,
+		Aliases: []string{"refused"}, // the former name
+		Use:     "denied [options]", Short: "List requests that `ctl acl enforce` would deny", Args: cli.NoArguments,
 		Long: `List the requests that "ctl acl enforce" would deny, with the client address,
 the token's AccessorID and the missing permission. Agents start recording these
 requests when you run "ctl acl init".`,
-		Example: "ctl acl refused",
+		Example: "ctl acl denied",
 	}
 	out := f.Output(cmd)
 	i.conn = f.ConnectServer(cmd)
@@ -551,7 +552,7 @@ any such requests have been recorded, the command prompts for confirmation. Use
 				return err
 			}
 			if len(list)+len(unreached) > 0 {
-				what += fmt.Sprintf(" (`ctl acl refused` lists %d so far", len(list))
+				what += fmt.Sprintf(" (`ctl acl denied` lists %d so far", len(list))
 				if len(unreached) > 0 {
 					what += "; could not check " + strings.Join(unreached, ", ")
 				}

@@ -62,7 +62,7 @@ func TestViolationsAreUnknownIfNoAgentResponds(t *testing.T) {
 			http.Error(w, "Permission denied", http.StatusForbidden)
 		}
 	}))
-	got := fmt.Sprintf("%+v", clitest.Do(t, acl.NewCommand, clitest.Run{Args: []string{"acl", "refused"}, Dial: server}))
+	got := fmt.Sprintf("%+v", clitest.Do(t, acl.NewCommand, clitest.Run{Args: []string{"acl", "denied"}, Dial: server}))
 	if !strings.Contains(got, "Cannot determine") || strings.Contains(got, "No requests lacked") {
 		t.Errorf("got %s, want an unknown result", got)
 	}

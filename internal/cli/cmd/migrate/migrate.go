@@ -41,7 +41,7 @@ ctl cluster to this cluster. The command is safe to run again, and resumes if it
 was interrupted. Objects that already exist in the new cluster with different
 contents are skipped and listed.
 
-With -follow, the command keeps replicating changes from the old cluster until
+With -watch, the command keeps replicating changes from the old cluster until
 interrupted. It also mirrors each cluster's services into the other, so that
 clients can discover all instances while you move agents one at a time. When you
 are done, run it with -finish to remove the mirrored services.
@@ -50,7 +50,7 @@ You need a management token for each cluster. Locks, sessions, service mesh
 certificates and services registered by agents are not copied; their owners
 re-create them.`,
 		Example: `ctl migrate -from http://10.0.0.1:8500 -from-token-file old.token -dry-run
-ctl migrate -from http://10.0.0.1:8500 -from-token-file old.token -follow
+ctl migrate -from http://10.0.0.1:8500 -from-token-file old.token -watch
 ctl migrate -from http://10.0.0.1:8500 -from-token-file old.token -finish
 consul snapshot decode backup.snap | ctl migrate -snapshot -`,
 		Args: cli.NoArguments,
@@ -62,9 +62,11 @@ consul snapshot decode backup.snap | ctl migrate -snapshot -`,
 	flags.StringVar(&o.tokenFile, "from-token-file", "", "`FILE` that contains the management token for the old cluster")
 	flags.StringVar(&o.caFile, "from-ca-file", "", "CA certificate `FILE` for the old cluster; use a context for other connection settings")
 	flags.StringVar(&o.snapshot, "snapshot", "", "migrate from a `FILE` that contains the output of \"consul snapshot decode\", or - for stdin")
-	flags.BoolVar(&o.follow, "follow", false, "replicate changes and mirror services between the clusters until interrupted")
+	flags.BoolVar(&o.follow, "watch", false, "replicate changes and mirror services between the clusters until interrupted")
+	flags.BoolVar(&o.follow, "follow", false, "former name of -watch")
+	flags.Lookup("follow").Hidden = true
 	flags.BoolVar(&o.overwrite, "overwrite", false, "overwrite objects that differ in the new cluster")
-	flags.BoolVar(&o.finish, "finish", false, "remove the services mirrored by -follow; add -from to also clean up the old cluster")
+	flags.BoolVar(&o.finish, "finish", false, "remove the services mirrored by -watch; add -from to also clean up the old cluster")
 	flags.BoolVarP(&o.verbose, "verbose", "v", false, "list every copied object")
 	o.conn = f.ConnectServer(cmd)
 	o.change = f.Change(cmd, o.conn)
@@ -80,9 +82,9 @@ func (o *options) validateFlags(cmd *cobra.Command) error {
 	case o.from != "" && o.snapshot != "":
 		return cli.Usagef(cmd, "-from and -snapshot are mutually exclusive")
 	case o.snapshot != "" && (o.follow || o.finish):
-		return cli.Usagef(cmd, "-follow and -finish cannot be used with -snapshot; use -from instead")
+		return cli.Usagef(cmd, "-watch and -finish cannot be used with -snapshot; use -from instead")
 	case o.finish && (o.follow || o.overwrite):
-		return cli.Usagef(cmd, "-finish cannot be used with -follow or -overwrite")
+		return cli.Usagef(cmd, "-finish cannot be used with -watch or -overwrite")
 	case o.token != "" && o.tokenFile != "":
 		return cli.Usagef(cmd, "-from-token and -from-token-file are mutually exclusive")
 	}
@@ -192,7 +194,7 @@ func (o *options) validateSourceCluster(ctx context.Context, from manifest.Agent
 	return nil
 }
 
-// copyAndFollowCluster copies everything and then, with -follow, replicates each change.
+// copyAndFollowCluster copies everything and then, with -watch, replicates each change.
 func (o *options) copyAndFollowCluster(ctx context.Context, from manifest.Agent) error {
 	out := o.change.List()
 	view := eventView

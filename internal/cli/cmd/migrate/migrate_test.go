@@ -12,7 +12,8 @@ func TestBadInput(t *testing.T) {
 	clitest.Check(t, NewCommand, []clitest.Case{
 		{Name: "no source", Args: "migrate", Code: 1, Err: "missing -from; specify the address of an agent in the old cluster"},
 		{Name: "two sources", Args: "migrate -from a -snapshot b", Code: 1, Err: "-from and -snapshot are mutually exclusive"},
-		{Name: "follow a file", Args: "migrate -snapshot b -follow", Code: 1, Err: "-follow and -finish cannot be used with -snapshot"},
+		{Name: "watch a file", Args: "migrate -snapshot b -watch", Code: 1, Err: "-watch and -finish cannot be used with -snapshot"},
+		{Name: "former name of -watch", Args: "migrate -snapshot b -follow", Code: 1, Err: "-watch and -finish cannot be used with -snapshot"},
 		{Name: "two tokens", Args: "migrate -from a -from-token b -from-token-file c", Code: 1, Err: "-from-token and -from-token-file are mutually exclusive"},
 		{Name: "no token file", Args: "migrate -from a:1 -from-token-file no/such", Code: 1, Err: "-from: "},
 		{Name: "another file", Args: "migrate -snapshot -", In: "x", Code: 1, Err: "stdin: cannot parse object 1: "},

@@ -74,8 +74,8 @@ func TestConflicts(t *testing.T) {
 		t.Errorf("a deleted and a changed key are %q after the next run, want status 404 and 2", got)
 	}
 
-	// A key is written in both clusters while -follow runs.
-	first, _ := o.startInBackground(migrate + " -follow")
+	// A key is written in both clusters while -watch runs.
+	first, _ := o.startInBackground(migrate + " -watch")
 	dst.await("the command follows", func() bool { return strings.Contains(first.String(), "Replicating changes") })
 	dst.put("/v1/kv/both", "new")
 	src.put("/v1/kv/both", "old")
@@ -88,7 +88,7 @@ func TestConflicts(t *testing.T) {
 	}
 
 	// A second process takes over, and -finish stops it.
-	second, _ := o.startInBackground(migrate + " -follow")
+	second, _ := o.startInBackground(migrate + " -watch")
 	dst.await("the first process has stopped", func() bool {
 		return strings.Contains(first.String(), "Stopped replicating from the old cluster: another ctl migrate process has taken over: process ")
 	})

@@ -43,7 +43,7 @@ func howToCommands(t *testing.T) (lines []string) {
 			lines = append(lines, "migrate "+command)
 		}
 	}
-	if want := []string{"-dry-run", "-follow", "old.token", "-finish", "-overwrite"}; len(lines) != len(want) {
+	if want := []string{"-dry-run", "-watch", "old.token", "-finish", "-overwrite"}; len(lines) != len(want) {
 		t.Fatalf("%s has the commands %q, want those that end in %q", howToPage, lines, want)
 	} else {
 		for i, end := range want {

@@ -39,7 +39,7 @@ function ACLLayout({ children }: { children: ComponentChildren }) {
   return (
     <>
       <Tabs label="ACLs" tabs={tabs.map(([title, path]) => [title, screenURL('acls', path)])} />
-      {permissiveMode.value && <p class="note">ACLs are in permissive mode: unauthorized requests are recorded but still allowed. Run <code>ctl acl refused</code> to list them and <code>ctl acl enforce</code> to start denying them.</p>}
+      {permissiveMode.value && <p class="note">ACLs are in permissive mode: unauthorized requests are recorded but still allowed. Run <code>ctl acl denied</code> to list them and <code>ctl acl enforce</code> to start denying them.</p>}
       {children}
     </>
   );
