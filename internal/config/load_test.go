@@ -318,7 +318,7 @@ func TestWarnings(t *testing.T) {
 		{name: "map key twice", texts: []string{`{"node_meta":{"a":"1","a":"2"}}`}, want: []string{"node_meta.a: duplicate key; using this value"}},
 		{name: "version", texts: []string{`{"version":"1.21.4"}`}, want: []string{"version: ignored: the version is built into the binary"}},
 		{name: "a setting of another certificate authority", texts: []string{`{"connect":{"ca_config":{"root_pki_path":"x"}}}`}, want: []string{"connect.ca_config.root_pki_path: ignored: the built-in CA does not support this setting"}},
-		{name: "bootstrap_expect 1 in dev", in: Input{Dev: true, Flags: []schema.Flag{{Name: "bootstrap-expect", Key: "bootstrap_expect", Values: []string{"1"}}}}, want: []string{"this is the same as Bootstrap mode"}},
+		{name: "bootstrap_expect 1 in dev", in: Input{Dev: true, Flags: []schema.Flag{{Name: "bootstrap-expect", Key: "bootstrap_expect", Values: []string{"1"}}}}},
 		{name: "other datacenters on a client", texts: []string{`{"retry_join_wan":["10.0.0.1"]}`}, want: []string{"retry_join_wan: ignored on client agents; only servers join other datacenters"}},
 		{name: "mirrors of a client", texts: []string{`{"kv_mirrors":[{"datacenter":"dc2","prefix":"a/"}]}`}, want: []string{"a.json:1:15: kv_mirrors: ignored on client agents; only servers replicate KV keys"}},
 		{name: "snapshots of a client", texts: []string{`{"snapshot_agent":{"local_storage":{"path":"/b"}}}`}, want: []string{"a.json:1:44: snapshot_agent.local_storage.path: ignored on client agents; only servers save snapshots"}},

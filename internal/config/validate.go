@@ -71,9 +71,6 @@ func (v validator) originOfSetting(key string) Origin {
 	if v.c.isExplicitlySet(key) {
 		return v.c.Origin(key)
 	}
-	if key == "bootstrap" {
-		return v.c.Origin("bootstrap_expect")
-	}
 	for _, block := range []string{"tls.internal_rpc.", "tls.https.", "tls.grpc."} {
 		if name, ok := strings.CutPrefix(key, block); ok {
 			return v.c.Origin("tls.defaults." + name)
