@@ -58,7 +58,7 @@ func TestBrowse(t *testing.T) {
 		},
 		{
 			Name: "no control characters reach the terminal", Args: "kv tree app", Responses: map[string]clitest.Response{"GET /v1/kv/app/?keys=": {Body: `["app/\u001b[2Jü"]`}},
-			Out: "app/\n└── \\x1b[2Jü\n\n1 keys\n",
+			Out: "app/\n└── \\x1b[2Jü\n\n1 key\n",
 		},
 		{Name: "tree of no keys at all", Args: "kv tree", Responses: map[string]clitest.Response{"GET /v1/kv/?keys=": none}, Out: "/\n\n0 keys\n"},
 		{Name: "negative depth", Args: "kv tree -depth -1", Code: 1, Err: "-depth -1 is negative; use 0 to show all levels\n"},
