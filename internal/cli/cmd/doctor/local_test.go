@@ -72,7 +72,7 @@ func TestLocalHostChecks(t *testing.T) {
 			found: "critical config/log_level, critical config/ports.http", evidence: "loud", unchecked: "the configuration in ",
 		},
 		{
-			name: "a warning is a note", more: `, "server": true, "bootstrap_expect": 3`,
+			name: "a warning is a note", more: `, "server": true, "bootstrap_expect": 4`,
 			found: "note config/bootstrap_expect", evidence: "agent.json:1:", unchecked: "cluster state: ",
 		},
 		{

@@ -79,7 +79,7 @@ func TestIntegrationFullDisk(t *testing.T) {
 	}
 	w.procs[2].Kill() // with -config-dir doctor checks the disk without an agent
 	w.awaitDiagnosis(diagnosis{
-		findings: "critical disk/s3, note config/bootstrap_expect, note config/bootstrap_expect",
+		findings: "critical disk/s3, note config/bootstrap_expect",
 		evidence: []string{"this host: ", "no space left on device"},
 		fix:      []string{"Free up disk space"},
 	}, "-config-dir", filepath.Join(s.Dir, "config"))

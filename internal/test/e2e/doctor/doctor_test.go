@@ -98,10 +98,10 @@ func TestHealthyThenFailingServerThenNoQuorum(t *testing.T) {
 	w.start(3, w.clientSpec(3, 3))
 	w.startServers(3)
 	conf := filepath.Join(w.procs[2].Spec.Dir, "config")
-	warns := diagnosis{findings: "note config/bootstrap_expect", text: []string{"Queried s3 (" + w.apiURLs[2] + ").\n"}}
-	w.awaitDiagnosis(warns, "-config-dir", conf) // no finding that the agent's own ports are in use
+	healthy := diagnosis{text: []string{"Queried s3 (" + w.apiURLs[2] + ").\n"}}
+	w.awaitDiagnosis(healthy, "-config-dir", conf) // no finding that the agent's own ports are in use
 	w.procs[2].Kill()
-	w.awaitDiagnosis(diagnosis{findings: warns.findings, text: []string{"  cluster state: Error querying the agent at " + w.apiURLs[2]}}, "-config-dir", conf)
+	w.awaitDiagnosis(diagnosis{text: []string{"  cluster state: Error querying the agent at " + w.apiURLs[2]}}, "-config-dir", conf)
 	w.awaitDiagnosis(diagnosis{
 		findings: "warning member/s3",
 		evidence: []string{"s1 (" + w.apiURLs[0] + ") reports s3 (" + w.addrs[2] + ") as failed", "2 of 3 servers, failure tolerance 0", "the server is still a Raft peer"},
