@@ -8,15 +8,39 @@ import {browser, test} from './shared.mjs'
 
 // Typical search queries, and the page that must be among the first three results.
 const expectedResults = {
-  'how to upgrade': 'how-to/upgrade',
-  'move from consul': 'how-to/move-from-consul',
+  ACL: 'how-to/acls',
+  mTLS: 'how-to/tls-cluster',
+  CA: 'explanation/certificates',
+  outage: 'how-to/disaster-recovery',
+  quorum: 'how-to/disaster-recovery',
+  'rolling upgrade': 'how-to/rolling-upgrades',
+  backup: 'how-to/backup-and-restore',
+  restore: 'how-to/backup-and-restore',
+  sizing: 'how-to/production-checklist',
+  troubleshooting: 'how-to/troubleshooting',
+  federation: 'how-to/wan-federation',
+  'leader election': 'explanation/failover',
+  Docker: 'how-to/containers',
+  Kubernetes: 'how-to/containers',
+  Prometheus: 'how-to/monitoring',
+  'service mesh': 'how-to/service-mesh',
+  'health check': 'how-to/health-checks',
+  'high CPU': 'how-to/troubleshooting',
+  'peers.json': 'how-to/disaster-recovery',
+  snapshot: 'how-to/backup-and-restore',
+  firewall: 'reference/ports',
+  benchmark: 'explanation/performance',
+  Windows: 'reference/platforms',
+  'gossip encryption': 'how-to/encrypt-gossip',
+  'distributed lock': 'how-to/use-locks',
+  'monitoring token': 'how-to/tokens',
+  'how to upgrade': 'how-to/rolling-upgrades',
+  'migrate from consul': 'how-to/migrate-from-consul',
   'replace a dead server': 'how-to/replace-a-server',
-  'restore a backup': 'how-to/back-up',
-  'no cluster leader': 'how-to/recover',
-  'ACL support disabled': 'how-to/access-control',
+  'no cluster leader': 'how-to/troubleshooting',
+  'ACL support disabled': 'how-to/acls',
   'rotate certifcate': 'how-to/rotate-certificates',
   'what ports do I have to open': 'reference/ports',
-  kubernetes: 'how-to/containers',
   retry_join: 'reference/configuration',
 }
 
@@ -36,15 +60,17 @@ test('documentation site', async (t) => {
   }
   await page.keyboard.press('/')
   await page.keyboard.type('gossip key')
-  await page.getByRole('link', {name: 'Rotate the gossip key'}).first().waitFor()
+  await page.getByRole('link', {name: 'Rotate the gossip encryption key'}).first().waitFor()
+  const misses = []
   for (const [query, wanted] of Object.entries(expectedResults)) {
     await page.getByRole('searchbox').fill(query)
     const found = await page.locator('.results a').evaluateAll(links => links.slice(0, 3).map(link => link.getAttribute('href') ?? ''))
-    assert.ok(found.some(address => address.includes(`/${wanted}.html`)), `the first results for "${query}" are ${found.join(', ')}, want ${wanted}`)
+    if (!found.some(address => address.includes(`/${wanted}.html`))) misses.push(`"${query}" finds ${found.join(', ')}, want ${wanted}`)
   }
+  assert.deepEqual(misses, [])
   await page.getByRole('searchbox').fill('gossip key')
   await page.keyboard.press('Enter')
-  await page.getByRole('heading', {name: 'Rotate the gossip key'}).waitFor()
-  await page.getByRole('navigation', {name: 'Pages'}).getByRole('link', {name: 'Recover'}).click()
-  await page.getByRole('heading', {name: 'Recover', exact: true}).waitFor()
+  await page.getByRole('heading', {name: 'Rotate the gossip encryption key'}).waitFor()
+  await page.getByRole('navigation', {name: 'Pages'}).getByRole('link', {name: 'Disaster recovery'}).click()
+  await page.getByRole('heading', {name: 'Disaster recovery', exact: true}).waitFor()
 })
