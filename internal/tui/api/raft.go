@@ -23,7 +23,7 @@ func (h *AutopilotHealth) ApplyToCluster(c *source.Cluster) {
 		p := c.Peers[i]
 		p.Known, p.Healthy, p.LastContact = true, s.Healthy, time.Duration(s.LastContact)
 		p.LastTerm, p.StableSince, p.Serf = s.LastTerm, s.StableSince, cmp.Or(s.SerfStatus, p.Serf)
-		p.Match, p.Version = max(p.Match, s.LastIndex), cmp.Or(s.Version, p.Version)
+		p.Match = max(p.Match, s.LastIndex)
 		c.Term = max(c.Term, s.LastTerm)
 	}
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/ctl-sh/ctl/internal/api"
 	"github.com/ctl-sh/ctl/internal/api/health"
 	"github.com/ctl-sh/ctl/internal/tui/source"
+	"github.com/ctl-sh/ctl/internal/util/buildinfo"
 )
 
 // The JSON types of the API, without unused fields.
@@ -37,7 +38,7 @@ func (j *Member) ToRow() *source.Member {
 	if j.Status >= 0 && j.Status < len(memberStates) {
 		m.State = memberStates[j.Status]
 	}
-	m.Build, _, _ = strings.Cut(j.Tags["build"], ":")
+	m.Build = buildinfo.MemberVersion(j.Tags["build"])
 	m.Protocol = j.Tags["vsn"]
 	return m
 }
@@ -187,11 +188,11 @@ type AutopilotHealth struct {
 	Healthy          bool
 	FailureTolerance int
 	Servers          []struct {
-		ID, Name, Address, SerfStatus, Version string
-		Leader, Healthy, Voter                 bool
-		LastContact                            duration
-		LastTerm, LastIndex                    uint64
-		StableSince                            time.Time
+		ID, Name, Address, SerfStatus string
+		Leader, Healthy, Voter        bool
+		LastContact                   duration
+		LastTerm, LastIndex           uint64
+		StableSince                   time.Time
 	}
 }
 

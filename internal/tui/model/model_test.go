@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/ctl-sh/ctl/internal/api"
+	tuiapi "github.com/ctl-sh/ctl/internal/tui/api"
 	"github.com/ctl-sh/ctl/internal/tui/source"
 )
 
@@ -43,6 +44,19 @@ func TestInitialMembersCauseNoEvents(t *testing.T) {
 				t.Errorf("a member that went: %d changes, want 1", n)
 			}
 		})
+	}
+}
+
+// A server's version comes from gossip, even if the members are read after the servers, and follows an upgrade.
+func TestServerVersionFollowsGossip(t *testing.T) {
+	m := New(time.Now)
+	m.Raft.set(source.Cluster{Peers: []*source.Peer{{ID: "1", Name: "s1"}}}, false)
+	for _, c := range []struct{ tag, want string }{{"1.16.4:59b8b905", "1.16.4"}, {"1.21.4:ctl0.3.0", "0.3.0"}} {
+		member := &tuiapi.Member{Name: "s1", Status: 1, Tags: map[string]string{"role": api.RoleServer, "build": c.tag}}
+		m.members.set([]*source.Member{member.ToRow()}, false)
+		if got := m.Current().Cluster.Peers[0].Version; got != c.want {
+			t.Errorf("version with the tag %s = %q, want %q", c.tag, got, c.want)
+		}
 	}
 }
 

@@ -272,14 +272,20 @@ func (s *Raft) evaluateVoters(old *health.Servers) *health.Servers {
 	return cur
 }
 
-// reevaluateVoters is called after a server's gossip membership changes.
+// reevaluateVoters updates the voters and their versions after a server's gossip membership changes.
 func (s *Raft) reevaluateVoters() {
 	s.votersStale = true
 	c := s.cluster
-	if c.Voting = s.evaluateVoters(c.Voting); c.Voting == s.cluster.Voting {
+	c.Voting, c.Peers = s.evaluateVoters(c.Voting), clonePeers(c.Peers)
+	changed := c.Voting != s.cluster.Voting
+	for _, p := range c.Peers {
+		if _, version := s.members.gossipStatusAndBuild(p.Name); version != p.Version {
+			p.Version, changed = version, true
+		}
+	}
+	if !changed {
 		return
 	}
-	c.Peers = clonePeers(c.Peers)
 	c.OrderPeers()
 	s.recordChangeForUndo(&s.cluster, &c)
 	s.cluster = c

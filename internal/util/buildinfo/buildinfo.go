@@ -119,3 +119,13 @@ func (i Info) String() string {
 	}
 	return s
 }
+
+// MemberVersion returns the version to display for a member with the gossip tag "build": ctl's own version for a ctl
+// agent ("1.21.4:ctl0.3.0"), and Consul's version, without the revision, for a Consul agent ("1.16.4:59b8b905").
+func MemberVersion(buildTag string) string {
+	consul, revision, _ := strings.Cut(buildTag, ":")
+	if own, ok := strings.CutPrefix(revision, "ctl"); ok && own != "" {
+		return own
+	}
+	return consul
+}

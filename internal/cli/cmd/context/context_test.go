@@ -16,7 +16,7 @@ func TestCommandSequence(t *testing.T) {
 	dir := t.TempDir()
 	t.Chdir(dir)
 	agent := clitest.NewAgent(t, map[string]clitest.Response{
-		"GET /v1/agent/self":    {Body: `{"Config":{"Datacenter":"dc1","Version":"1.21.4"}}`},
+		"GET /v1/agent/self":    {Body: `{"Config":{"Datacenter":"dc1","Version":"1.21.4","CtlVersion":"0.3.0"}}`},
 		"GET /v1/status/leader": {Body: `"10.0.0.1:8300"`},
 	})
 	for _, s := range []struct {
@@ -50,7 +50,7 @@ func TestCommandSequence(t *testing.T) {
 		{args: "show local -o yaml", out: "name: local\ncurrent: false\naddresses:\n  - http://127.0.0.1:8500\n"},
 		{args: "show -o json", out: "{\n    \"name\": \"prod\",\n    \"current\": true,\n"},
 		{args: "show", env: map[string]string{"CTL_CONTEXT": "local"}, out: "Name:            local\n"},
-		{args: "validate -o go-template={{range.}}{{.OK}}:{{.Leader}}:{{end}}", code: 10, out: "true:10.0.0.1:8300:false::"},
+		{args: "validate -o go-template={{range.}}{{.OK}}:{{.Leader}}:{{.Version}}:{{end}}", code: 10, out: "true:10.0.0.1:8300:0.3.0:false:::"},
 		{args: "validate prod nowhere -o name", code: 10, out: "AGENT\nhttp://127.0.0.1:1\n\n"},
 		{args: "previous", out: "Using context local ("},
 		{args: "previous", out: "Using context prod ("},

@@ -1,6 +1,7 @@
 package context
 
 import (
+	"cmp"
 	stdcontext "context"
 	"encoding/json"
 	"errors"
@@ -120,12 +121,12 @@ func (p *probeResult) fillFromAgent(ctx stdcontext.Context, e agentconn.Endpoint
 	ctx, cancel := stdcontext.WithTimeout(ctx, probeTimeout)
 	defer cancel()
 	var self struct {
-		Config struct{ Datacenter, Version string }
+		Config struct{ Datacenter, Version, CtlVersion string }
 	}
 	if err := getJSON(ctx, e, "/v1/agent/self", &self); err != nil {
 		return err
 	}
-	p.Datacenter, p.Version = self.Config.Datacenter, self.Config.Version
+	p.Datacenter, p.Version = self.Config.Datacenter, cmp.Or(self.Config.CtlVersion, self.Config.Version)
 	if err := getJSON(ctx, e, "/v1/status/leader", &p.Leader); err != nil {
 		return err
 	}

@@ -12,6 +12,7 @@ import (
 	"github.com/ctl-sh/ctl/internal/api"
 	"github.com/ctl-sh/ctl/internal/api/health"
 	"github.com/ctl-sh/ctl/internal/cli"
+	"github.com/ctl-sh/ctl/internal/util/buildinfo"
 	consulapi "github.com/hashicorp/consul/api"
 )
 
@@ -378,7 +379,8 @@ func checkMixedVersions(c *clusterState) []finding {
 	from := c.reachableViews()[0]
 	for _, m := range from.members {
 		if m.Status == statusAlive && m.Tags["build"] != "" {
-			builds[m.Tags["build"]] = append(builds[m.Tags["build"]], m.Name)
+			version := buildinfo.MemberVersion(m.Tags["build"])
+			builds[version] = append(builds[version], m.Name)
 		}
 	}
 	if len(builds) < 2 {
@@ -396,7 +398,7 @@ func checkMixedVersions(c *clusterState) []finding {
 	}
 	return []finding{{
 		warning, "version", "", fmt.Sprintf("Members are running %d different versions.", len(builds)), evidence,
-		"Finish the upgrade: first the followers, then the leader, then the client agents. Run `ctl members -detailed` to see " +
+		"Finish the upgrade: first the followers, then the leader, then the client agents. Run `ctl members` to see " +
 			"each member's version.",
 	}}
 }

@@ -360,8 +360,8 @@ func TestEveryFinding(t *testing.T) {
 		},
 		{
 			"several versions",
-			responses{membersURL: jsonArrayResponse(serverMemberJSON(1, 1), serverMemberJSON(2, 1), strings.Replace(serverMemberJSON(3, 1), "1.21.4:a", "1.22.0:b", 1))},
-			"warning version", "1.21.4:a: s1, s2", "Finish the upgrade",
+			responses{membersURL: jsonArrayResponse(serverMemberJSON(1, 1), serverMemberJSON(2, 1), strings.Replace(serverMemberJSON(3, 1), "1.21.4:a", "1.21.4:ctl0.3.0", 1))},
+			"warning version", "0.3.0: s3", "Finish the upgrade",
 		},
 		{
 			"a clock that is ahead",

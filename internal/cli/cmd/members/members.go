@@ -16,6 +16,7 @@ import (
 	"github.com/ctl-sh/ctl/internal/api"
 	"github.com/ctl-sh/ctl/internal/api/client"
 	"github.com/ctl-sh/ctl/internal/cli"
+	"github.com/ctl-sh/ctl/internal/util/buildinfo"
 	"github.com/ctl-sh/ctl/internal/util/iostreams"
 	consulapi "github.com/hashicorp/consul/api"
 	"github.com/spf13/cobra"
@@ -150,10 +151,7 @@ func blankForUnknownRole(value func(*consulapi.AgentMember) string) func(*consul
 	}
 }
 
-func memberVersion(m *consulapi.AgentMember) string {
-	number, _, _ := strings.Cut(m.Tags["build"], ":")
-	return number
-}
+func memberVersion(m *consulapi.AgentMember) string { return buildinfo.MemberVersion(m.Tags["build"]) }
 
 func formatTags(m *consulapi.AgentMember) string {
 	list := []string{}

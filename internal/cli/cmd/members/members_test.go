@@ -16,7 +16,7 @@ const (
 const membersResponse = `[
 {"Name":"web1","Addr":"10.0.0.9","Port":8301,"Tags":{"role":"node","dc":"dc1","build":"1.21.4:59b8b905","vsn":"2"},"Status":4,"ProtocolMin":1,"ProtocolMax":5,"ProtocolCur":2,"DelegateMin":2,"DelegateMax":5,"DelegateCur":4},
 {"Name":"s2","Addr":"fd00::2","Port":8301,"Tags":{"role":"consul","dc":"dc1","build":"1.21.4","vsn":"2","port":"8300"},"Status":1},
-{"Name":"app","Addr":"10.0.0.8","Port":8301,"Tags":{"role":"node","dc":"dc1","build":"1.21.4","vsn":"2","segment":"zone-a","ap":"team"},"Status":3},
+{"Name":"app","Addr":"10.0.0.8","Port":8301,"Tags":{"role":"node","dc":"dc1","build":"1.21.4:ctl0.3.0","vsn":"2","segment":"zone-a","ap":"team"},"Status":3},
 {"Name":"s1","Addr":"10.0.0.1","Port":8301,"Tags":{"role":"consul","dc":"dc1","build":"1.21.4","vsn":"2"},"Status":1},
 {"Name":"odd","Addr":"10.0.0.7","Port":1,"Tags":{},"Status":2}
 ]`
@@ -41,7 +41,7 @@ func TestMembers(t *testing.T) {
 				"s2    [fd00::2]:8301  alive    server   1.21.4  2         dc1  default    <all>\n" +
 				"odd   10.0.0.7:1      leaving  unknown\n" +
 				"web1  10.0.0.9:8301   failed   client   1.21.4  2         dc1  default    <default>\n" +
-				"app   10.0.0.8:8301   left     client   1.21.4  2         dc1  team       zone-a\n",
+				"app   10.0.0.8:8301   left     client   0.3.0   2         dc1  team       zone-a\n",
 		},
 		{
 			Name: "detailed: sorted tags, ap added", Args: "members -detailed -status alive", Responses: respondWith(listRequest, membersResponse),

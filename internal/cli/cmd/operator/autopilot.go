@@ -1,14 +1,18 @@
 package operator
 
 import (
+	"context"
 	"fmt"
 	"io"
 	"maps"
+	"net/url"
 	"slices"
 	"strconv"
 	"time"
 
+	apiclient "github.com/ctl-sh/ctl/internal/api/client"
 	"github.com/ctl-sh/ctl/internal/cli"
+	"github.com/ctl-sh/ctl/internal/util/buildinfo"
 	"github.com/ctl-sh/ctl/internal/util/failure"
 	"github.com/ctl-sh/ctl/internal/util/iostreams"
 	"github.com/hashicorp/consul/api"
@@ -192,7 +196,9 @@ func newAutopilotStateCommand(f *cli.Factory) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "state [options]",
 		Short: "Show server health and failure tolerance",
-		Long:  "Show the health of each server as seen by the leader, and the cluster's failure\ntolerance.",
+		Long: "Show the health of each server as seen by the leader, and the cluster's failure\ntolerance. " +
+			"A server's version is unknown if the token lacks node:read for it, or\n" +
+			"if you query another datacenter through a client agent.",
 		Example: `ctl operator autopilot state
 ctl operator autopilot state -format json`,
 		Args: cli.NoArguments,
@@ -201,13 +207,13 @@ ctl operator autopilot state -format json`,
 			if err != nil {
 				return err
 			}
-			id := func(s api.AutopilotServer) string { return s.ID }
-			_, err = cli.ReadDocument(cmd.Context(), watch, serverHealthView, id, func(q *api.QueryOptions) (cli.Document[api.AutopilotServer], *api.QueryMeta, error) {
+			id := func(s serverRow) string { return s.ID }
+			_, err = cli.ReadDocument(cmd.Context(), watch, serverHealthView, id, func(q *api.QueryOptions) (cli.Document[serverRow], *api.QueryMeta, error) {
 				state, err := client.Operator().AutopilotState(q)
 				if err != nil {
-					return cli.Document[api.AutopilotServer]{}, nil, cli.Failf("Error querying Autopilot state: %w", err)
+					return cli.Document[serverRow]{}, nil, cli.Failf("Error querying Autopilot state: %w", err)
 				}
-				return autopilotStateDocument(state), nil, nil
+				return autopilotStateDocument(state, readServerRows(q.Context(), conn, state)), nil, nil
 			})
 			return err
 		},
@@ -218,51 +224,79 @@ ctl operator autopilot state -format json`,
 	return cmd
 }
 
-func autopilotStateDocument(state *api.AutopilotState) cli.Document[api.AutopilotServer] {
+// serverRow is a server with the version to display. Its JSON form is that of the API.
+type serverRow struct {
+	api.AutopilotServer
+	displayVersion string
+}
+
+func autopilotStateDocument(state *api.AutopilotState, servers []serverRow) cli.Document[serverRow] {
 	head := struct {
 		api.AutopilotState
 		Servers any `json:",omitempty"` // shown as rows
 	}{AutopilotState: *state}
 	head.AutopilotState.Servers = nil
-	return cli.Document[api.AutopilotServer]{JSON: state, Head: head, Rows: serversSortedByID(state), Text: func(w io.Writer) error {
-		writeAutopilotState(w, state)
+	return cli.Document[serverRow]{JSON: state, Head: head, Rows: servers, Text: func(w io.Writer) error {
+		writeAutopilotState(w, state, servers)
 		return nil
 	}}
 }
 
 // serverHealthView is the view of the servers for -o table.
-var serverHealthView = cli.View[api.AutopilotServer]{
-	Columns: []cli.Column[api.AutopilotServer]{
-		{Name: "Name", Value: func(s api.AutopilotServer) string { return s.Name }},
-		{Name: "Address", Value: func(s api.AutopilotServer) string { return s.Address }},
-		{Name: "Status", Value: func(s api.AutopilotServer) string { return string(s.Status) }},
-		{Name: "Healthy", Value: func(s api.AutopilotServer) string { return strconv.FormatBool(s.Healthy) }, Tone: healthTone},
-		{Name: "Last Contact", Value: func(s api.AutopilotServer) string { return durationOrZero(s.LastContact).String() }},
-		{Name: "Last Index", Value: func(s api.AutopilotServer) string { return strconv.FormatUint(s.LastIndex, 10) }},
-		{Name: "ID", Wide: true, Value: func(s api.AutopilotServer) string { return s.ID }},
-		{Name: "Version", Wide: true, Value: func(s api.AutopilotServer) string { return s.Version }},
-		{Name: "Node Status", Wide: true, Value: func(s api.AutopilotServer) string { return s.NodeStatus }},
-		{Name: "Last Term", Wide: true, Value: func(s api.AutopilotServer) string { return strconv.FormatUint(s.LastTerm, 10) }},
+var serverHealthView = cli.View[serverRow]{
+	Columns: []cli.Column[serverRow]{
+		{Name: "Name", Value: func(s serverRow) string { return s.Name }},
+		{Name: "Address", Value: func(s serverRow) string { return s.Address }},
+		{Name: "Status", Value: func(s serverRow) string { return string(s.Status) }},
+		{Name: "Healthy", Value: func(s serverRow) string { return strconv.FormatBool(s.Healthy) }, Tone: healthTone},
+		{Name: "Last Contact", Value: func(s serverRow) string { return durationOrZero(s.LastContact).String() }},
+		{Name: "Last Index", Value: func(s serverRow) string { return strconv.FormatUint(s.LastIndex, 10) }},
+		{Name: "ID", Wide: true, Value: func(s serverRow) string { return s.ID }},
+		{Name: "Version", Wide: true, Value: func(s serverRow) string { return s.displayVersion }},
+		{Name: "Node Status", Wide: true, Value: func(s serverRow) string { return s.NodeStatus }},
+		{Name: "Last Term", Wide: true, Value: func(s serverRow) string { return strconv.FormatUint(s.LastTerm, 10) }},
 	},
 }
 
-func healthTone(s api.AutopilotServer) iostreams.Tone {
+func healthTone(s serverRow) iostreams.Tone {
 	if s.Healthy {
 		return iostreams.Good
 	}
 	return iostreams.Bad
 }
 
-// serversSortedByID returns the servers of s, sorted by ID.
-func serversSortedByID(s *api.AutopilotState) []api.AutopilotServer {
-	var list []api.AutopilotServer
+// readServerRows returns the servers of s, sorted by ID. Autopilot reports the same Consul version for every ctl
+// server, so their own versions come from gossip: from the LAN pool or, for another datacenter, the WAN pool.
+func readServerRows(ctx context.Context, conn *cli.Conn, s *api.AutopilotState) []serverRow {
+	var rows []serverRow
 	for _, id := range slices.Sorted(maps.Keys(s.Servers)) {
-		list = append(list, s.Servers[id])
+		row := serverRow{s.Servers[id], s.Servers[id].Version}
+		if row.Version == buildinfo.ConsulCompat {
+			row.displayVersion = unknownVersion
+		}
+		rows = append(rows, row)
 	}
-	return list
+	for _, pool := range []url.Values{{}, {"wan": {"1"}}} {
+		if !slices.ContainsFunc(rows, func(r serverRow) bool { return r.displayVersion == unknownVersion }) {
+			break
+		}
+		var members []api.AgentMember
+		if _, err := conn.API().Get(ctx, "/v1/agent/members", apiclient.Options{Query: pool}, &members); err != nil {
+			continue // the versions remain unknown
+		}
+		for _, m := range members {
+			if i := slices.IndexFunc(rows, func(r serverRow) bool { return r.ID == m.Tags["id"] }); i >= 0 {
+				rows[i].displayVersion = buildinfo.MemberVersion(m.Tags["build"])
+			}
+		}
+	}
+	return rows
 }
 
-func writeAutopilotState(w io.Writer, s *api.AutopilotState) {
+// unknownVersion is displayed for a server that the agent does not know or the token cannot read.
+const unknownVersion = "unknown"
+
+func writeAutopilotState(w io.Writer, s *api.AutopilotState, servers []serverRow) {
 	fmt.Fprintf(w, "Healthy:                      %v\n", s.Healthy)
 	fmt.Fprintf(w, "Failure Tolerance:            %d\n", s.FailureTolerance)
 	fmt.Fprintf(w, "Optimistic Failure Tolerance: %d\n", s.OptimisticFailureTolerance)
@@ -272,7 +306,7 @@ func writeAutopilotState(w io.Writer, s *api.AutopilotState) {
 		writeIDs(w, "Read Replicas", s.ReadReplicas)
 	}
 	fmt.Fprintln(w, "Servers:")
-	for _, server := range serversSortedByID(s) {
+	for _, server := range servers {
 		writeAutopilotServer(w, server)
 	}
 }
@@ -284,12 +318,12 @@ func writeIDs(w io.Writer, title string, ids []string) {
 	}
 }
 
-func writeAutopilotServer(w io.Writer, s api.AutopilotServer) {
+func writeAutopilotServer(w io.Writer, s serverRow) {
 	fmt.Fprintf(w, "   %s\n", s.ID)
 	line := func(label string, value any) { fmt.Fprintf(w, "      %-16s %v\n", label+":", value) }
 	line("Name", s.Name)
 	line("Address", s.Address)
-	line("Version", s.Version)
+	line("Version", s.displayVersion)
 	line("Status", s.Status)
 	line("Node Type", s.NodeType)
 	line("Node Status", s.NodeStatus)

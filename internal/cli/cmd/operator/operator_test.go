@@ -188,7 +188,11 @@ func TestAutopilotState(t *testing.T) {
 "id-1":{"ID":"id-1","Name":"n1","Address":"127.0.0.1:8300","NodeStatus":"alive","Version":"1.21.4","LastContact":"0s","LastTerm":2,"LastIndex":225,"Healthy":true,"StableSince":"2026-11-23T10:00:00Z","ReadReplica":false,"Status":"leader","Meta":{"consul-version":"1.21.4","a":"b"},"NodeType":"voter"},
 "id-0":{"ID":"id-0","Name":"n0","Address":"127.0.0.2:8300","NodeStatus":"failed","Version":"1.21.4","LastContact":"1m0s","LastTerm":1,"LastIndex":20,"Healthy":false,"StableSince":"2026-11-23T10:00:00Z","Status":"non-voter","Meta":null,"NodeType":"voter"}}}`
 	clitest.Check(t, NewCommand, []clitest.Case{{
-		Name: "state", Args: "operator autopilot state", Responses: responses{"GET /v1/operator/autopilot/state": {Body: state}},
+		Name: "state", Args: "operator autopilot state", Responses: responses{
+			"GET /v1/operator/autopilot/state": {Body: state},
+			"GET /v1/agent/members": {Body: `[{"Tags":{"id":"id-0","build":"1.21.4:59b8b905"}},
+				{"Tags":{"id":"id-1","build":"1.21.4:ctl0.3.0"}}]`},
+		},
 		Out: `Healthy:                      true
 Failure Tolerance:            0
 Optimistic Failure Tolerance: 0
@@ -210,7 +214,7 @@ Servers:
    id-1
       Name:            n1
       Address:         127.0.0.1:8300
-      Version:         1.21.4
+      Version:         0.3.0
       Status:          leader
       Node Type:       voter
       Node Status:     alive
@@ -222,6 +226,16 @@ Servers:
          "a": "b"
          "consul-version": "1.21.4"
 `,
+	}, {
+		Name: "versions from the WAN pool, or unknown", Args: "operator autopilot state -o wide",
+		Responses: responses{
+			"GET /v1/operator/autopilot/state": {Body: state},
+			"GET /v1/agent/members":            {Status: 403, Body: "Permission denied"},
+			"GET /v1/agent/members?wan=1":      {Body: `[{"Tags":{"id":"id-1","build":"1.21.4:ctl0.3.0"}}]`},
+		},
+		Out: "Name  Address         Status     Healthy  Last Contact  Last Index  ID    Version  Node Status  Last Term\n" +
+			"n0    127.0.0.2:8300  non-voter  false    1m0s          20          id-0  unknown  failed       1\n" +
+			"n1    127.0.0.1:8300  leader     true     0s            225         id-1  0.3.0    alive        2\n",
 	}, {
 		Name: "refused", Args: "operator autopilot state -format json", Code: 1,
 		Responses: responses{"GET /v1/operator/autopilot/state": {Status: 403, Body: "Permission denied"}},

@@ -35,7 +35,7 @@ function newRaftRow(n: number, leader: string): RaftRow {
 }
 
 const newAutopilotServer = (i: number, Healthy: boolean, LastIndex: number): AutopilotServer =>
-  ({ ID: `node${i}`, Name: `s${i}`, Address: `10.0.0.${i}:8300`, Version: '1', Healthy, LastContact: '5ms', LastTerm: 3, LastIndex, StableSince: '' });
+  ({ ID: `node${i}`, Name: `s${i}`, Address: `10.0.0.${i}:8300`, Healthy, LastContact: '5ms', LastTerm: 3, LastIndex, StableSince: '' });
 
 test('the loss of a server', () => {
   const three = mergeServerInfo(newRaftRow(3, 's1'), [newMember('s1', 1), newMember('s2', 1), newMember('s3', 1)], [newAutopilotServer(1, true, 100), newAutopilotServer(2, true, 97), newAutopilotServer(3, true, 100)]);
@@ -45,6 +45,11 @@ test('the loss of a server', () => {
   assertEqual(three.map(s => impactOfLosing(failed, s).text), ['quorum lost', 'quorum holds', 'quorum lost'], 'one of three failed');
   assertEqual(impactOfLosing(undefined, three[0]!).text, 'unknown', 'no verdict');
   assertEqual(mergeServerInfo(undefined, [], []), [], 'Raft has not started');
+});
+
+test('the versions of servers', () => {
+  const members = ['1.21.4:ctl0.3.0', '1.16.4:c59b8b90', '1.21.4:ctl'].map((build, i) => ({ ...newMember(`s${i + 1}`, 1), Tags: { build } }));
+  assertEqual(mergeServerInfo(newRaftRow(4, 's1'), members, []).map(s => s.version), ['0.3.0', '1.16.4', '1.21.4', '']);
 });
 
 test('services that lose their last healthy instance', () => {

@@ -1,13 +1,12 @@
 // Raft servers, merged from the `raft` and `members` topics and autopilot, and the impact of losing each.
 import type { Member, RaftRow, RaftServer } from '../api/types.ts';
-import { memberStatus } from './members.tsx';
+import { memberStatus, memberVersion } from './members.tsx';
 
 /** A server in the response of operator/autopilot/state. */
 export interface AutopilotServer {
   ID: string;
   Name: string;
   Address: string;
-  Version: string;
   Healthy: boolean;
   /** Time since the last contact with the leader, such as "12.5ms". */
   LastContact: string;
@@ -20,6 +19,8 @@ export interface Server extends RaftServer {
   name: string;
   /** Its state in the gossip pool; '' if it is not a member. */
   gossip: string;
+  /** Its version; '' if it is not a member. */
+  version: string;
   /** The agent's verdict is that it is down. */
   missing: boolean;
   /** Autopilot's view of the server; undefined if there is none, as without a leader. */
@@ -37,7 +38,8 @@ export function mergeServerInfo(raft: RaftRow | undefined, members: Iterable<Mem
     const j = byAddress.get(s.Address);
     const name = s.Node || j?.Name || s.ID;
     const member = byName.get(name);
-    return { ...s, name, gossip: member ? memberStatus(member) : '', missing: !!q?.Missing.includes(s.ID), judged: j, behind: j && Math.max(0, newest - j.LastIndex) };
+    const version = member ? memberVersion(member) : '';
+    return { ...s, name, version, gossip: member ? memberStatus(member) : '', missing: !!q?.Missing.includes(s.ID), judged: j, behind: j && Math.max(0, newest - j.LastIndex) };
   });
 }
 

@@ -35,7 +35,7 @@ const columns: Column<Row>[] = [
   { title: 'Lag', text: s => (s.behind === undefined ? '' : String(s.behind)), sortValue: s => -(s.behind ?? 0), width: '7ch', alignRight: true, noHighlight: true },
   { title: 'Contact', text: s => formatLatency(lastContactMs(s)), sortValue: s => -(lastContactMs(s) ?? 0), width: '8ch', alignRight: true, noHighlight: true },
   { title: 'Address', text: s => s.Address, width: 'minmax(15ch, 1fr)', fitContent: true },
-  { title: 'Version', text: s => s.judged?.Version ?? '', width: '8ch', wideOnly: true },
+  { title: 'Version', text: s => s.version, width: 'minmax(10ch, 1fr)', fitContent: true, wideOnly: true },
   { title: 'Stable since', text: s => s.judged?.StableSince ?? '', cell: s => s.judged && <TimeAgo at={s.judged.StableSince} />, width: '11ch', wideOnly: true },
 ];
 
