@@ -39,11 +39,15 @@ func (p Problems) Error() string {
 	return strings.Join(lines, "\n")
 }
 
-// ReadFiles reads the documents in the given files, and in all .yaml, .yml and .json files under the given directories.
+// fileExtensions are the extensions of the files that are read from a directory.
+var fileExtensions = []string{".yaml", ".yml", ".json", ".hcl"}
+
+// ReadFiles reads the documents in the given files, and in all YAML, JSON and HCL files under the given directories.
 // Files and directories whose names begin with a dot are ignored. The path "-" reads stdin.
 //
 // A file contains any number of documents: as YAML, separated by ---, or as concatenated JSON; a list of documents
-// counts as its elements. A file that is given twice is read once. Errors in documents are returned as Problems.
+// counts as its elements. A file that is given twice is read once. A config entry in Consul's format, which is
+// all that an HCL file can contain, is converted to a document. Errors in documents are returned as Problems.
 func ReadFiles(paths []string, stdin io.Reader) ([]Document, error) {
 	r := documentReader{seen: map[objectID]string{}}
 	read := map[string]bool{}
@@ -97,7 +101,7 @@ func findManifestFiles(path string) ([]string, error) {
 		case entry.IsDir() && hidden:
 			return filepath.SkipDir
 		case entry.IsDir() || hidden:
-		case slices.Contains([]string{".yaml", ".yml", ".json"}, strings.ToLower(filepath.Ext(found))):
+		case slices.Contains(fileExtensions, strings.ToLower(filepath.Ext(found))):
 			files = append(files, found)
 		case entry.Type()&fs.ModeSymlink != 0:
 			// Without its documents, the files would seem to describe fewer objects, and others would be deleted.
@@ -109,7 +113,7 @@ func findManifestFiles(path string) ([]string, error) {
 		return nil
 	})
 	if err == nil && len(files) == 0 {
-		err = fmt.Errorf("no .yaml, .yml or .json files found in %s; to specify no objects, add an empty file", path)
+		err = fmt.Errorf("no .yaml, .yml, .json or .hcl files found in %s; to specify no objects, add an empty file", path)
 	}
 	return files, err
 }
@@ -136,6 +140,10 @@ func (r *documentReader) addProblem(n *yaml.Node, format string, args ...any) {
 
 func (r *documentReader) addDocumentsFromFile(name string, data []byte) {
 	r.name, r.aliasCount = name, 0
+	if isHCL(name, data) {
+		r.addEntryFromHCL(data)
+		return
+	}
 	values, err := parseYAMLOrJSON(name, data)
 	for _, v := range values {
 		if v.Kind == yaml.SequenceNode {
@@ -292,6 +300,10 @@ func (r *documentReader) parseAndAddDocument(n *yaml.Node) {
 		r.addProblem(n, "expected a document with kind, name and spec")
 		return
 	}
+	if isConsulEntry(n) {
+		r.addConsulEntry(n)
+		return
+	}
 	members := map[string]*yaml.Node{}
 	var unknown []string
 	var first *yaml.Node // first unknown field
@@ -307,15 +319,11 @@ func (r *documentReader) parseAndAddDocument(n *yaml.Node) {
 		}
 	}
 	if len(unknown) > 0 {
-		hint := ""
-		if slices.Contains(unknown, "Kind") {
-			hint = "; for a config entry in Consul's format, use `ctl config write`"
-		}
 		label := "field"
 		if len(unknown) > 1 {
 			label = "fields"
 		}
-		r.addProblem(first, "unknown %s %s: a document has only kind, name and spec, and the object's fields go under spec%s", label, strings.Join(unknown, ", "), hint)
+		r.addProblem(first, "unknown %s %s: a document has only kind, name and spec, and the object's fields go under spec", label, strings.Join(unknown, ", "))
 	}
 	if len(r.problems) > before {
 		return
@@ -338,11 +346,9 @@ func (r *documentReader) parseAndAddDocument(n *yaml.Node) {
 		r.addProblem(members["name"], "the %s name is empty", d.Kind)
 		return
 	}
-	if at, duplicate := r.seen[documentID(d)]; duplicate {
-		r.addProblem(n, "%s is already defined at %s", d.Title(), at)
+	if !r.claimName(n, d) {
 		return
 	}
-	r.seen[documentID(d)] = d.Position
 	spec := members["spec"]
 	if spec == nil {
 		spec = &yaml.Node{Kind: yaml.MappingNode, Tag: "!!map", Line: n.Line}
@@ -351,9 +357,24 @@ func (r *documentReader) parseAndAddDocument(n *yaml.Node) {
 	if len(r.problems) > before {
 		return
 	}
-	text, err := json.Marshal(value)
+	r.addDocument(n, d, value)
+}
+
+// claimName records the position of d, which starts at n. It returns false if another document has the same name.
+func (r *documentReader) claimName(n *yaml.Node, d Document) bool {
+	if at, duplicate := r.seen[documentID(d)]; duplicate {
+		r.addProblem(n, "%s is already defined at %s", d.Title(), at)
+		return false
+	}
+	r.seen[documentID(d)] = d.Position
+	return true
+}
+
+// addDocument validates spec and adds d, which starts at n, with the spec's canonical form.
+func (r *documentReader) addDocument(n *yaml.Node, d Document, spec any) {
+	text, err := json.Marshal(spec)
 	if err == nil {
-		d.Spec, err = k.Canonicalize(d.Name, text)
+		d.Spec, err = FindKind(d.Kind).Canonicalize(d.Name, text)
 	}
 	if err != nil {
 		r.addProblem(n, "%s: %v", d.Title(), err)

@@ -81,7 +81,7 @@ func TestErrorsHaveAPosition(t *testing.T) {
 		{"unknown kind", "a.yaml", "\nkind: service-default\nname: web", `a.yaml:2: unknown kind "service-default"; did you mean service-defaults?`},
 		{"no kind", "a.yaml", "name: web", "a.yaml:1: kind is missing; expected a document with kind, name and spec"},
 		{"no name", "a.yaml", "kind: key", "a.yaml:1: name is missing"},
-		{"fields beside the spec", "a.yaml", "kind: service-defaults\nname: web\nProtocol: http", "a.yaml:3: unknown field Protocol: a document has only kind, name and spec, and the object's fields go under spec"},
+		{"fields beside the spec", "a.yaml", "kind: service-defaults\nname: web\nProtocol: http\nspec: {}", "a.yaml:3: unknown field Protocol: a document has only kind, name and spec, and the object's fields go under spec"},
 		{"unknown field", "a.yaml", "kind: service-splitter\nname: web\nspec:\n  Splits:\n  - Wieght: 100", "a.yaml:5: Splits[0]: unknown field Wieght; did you mean Weight?"},
 		{"field of a spec", "a.yaml", "kind: key\nname: a\nspec: {text: 1}", "a.yaml:3: spec: unknown field text; valid fields are Value, Base64, Flags"},
 		{"not a number", "a.json", "{\"kind\":\"key\",\n\"name\":\"a\",\"spec\":{\n\"Flags\":\"x\"}}", "a.json:3: Flags must be a number"},
@@ -104,7 +104,17 @@ func TestErrorsHaveAPosition(t *testing.T) {
 		{"Latin-1 in JSON", "a.json", "{\n\"kind\":\"key\",\"name\":\"\xe9\"}", "a.json: line 2: not valid UTF-8 (byte 0xe9)"},
 		{"a comment in JSON", "a.json", `{"kind":"key", // a key`, "JSON does not support comments"},
 		{"an object of Kubernetes", "a.yaml", "apiVersion: v1\nkind: key\nmetadata: {name: a}", "a.yaml:1: unknown fields apiVersion, metadata: "},
-		{"an entry of Consul", "a.json", `{"Kind":"service-defaults","Name":"web"}`, "for a config entry in Consul's format, use `ctl config write`"},
+		{"a key in Consul's format", "a.json", `{"Kind":"key","Name":"a"}`, `a.json:1: unknown config entry kind "key"`},
+		{"HCL: syntax", "a.hcl", "Kind = \"mesh\"\nName = web", "a.hcl:2:8: not valid HCL"},
+		{"HCL: an ACL policy", "a.hcl", `key "a" { policy = "read" }`, "a.hcl:1: Kind is missing"},
+		{"HCL: unknown kind", "a.hcl", "\nKind = \"service-default\"", `a.hcl:2: unknown config entry kind "service-default"; did you mean service-defaults?`},
+		{"HCL: two entries", "a.hcl", "Kind = \"mesh\"\nKind = \"mesh\"", "a.hcl:2: Kind is specified twice"},
+		{"HCL: no name", "a.hcl", `Kind = "service-defaults"`, "a.hcl:1: invalid config entry: Name is required"},
+		{"HCL: wrong type", "a.hcl", "Kind = \"service-resolver\"\nConnectTimeout = \"x\"", "a.hcl:1: invalid config entry: 1 error(s) decoding: * error decoding 'ConnectTimeout'"},
+		{"HCL: unknown field in a list", "a.hcl", "kind = \"service-splitter\"\nsplits = [{ weight = 1 },\n{ wieght = 99 }]", `a.hcl:3: invalid config key "Splits[1].wieght"; did you mean Weight?`},
+		{"HCL: unknown field in a block", "a.hcl", "kind = \"service-resolver\"\nsubsets \"v1\" {}\nsubsets \"v2\" {\nfiltr = \"\"\n}", `a.hcl:4: invalid config key "Subsets[v2].filtr"`},
+		{"Consul's JSON: unknown field", "a.json", "{\"Kind\":\"service-defaults\",\n\"Protocl\":\"http\"}", `a.json:2: invalid config key "Protocl"`},
+		{"defined in both formats", "a.json", "{\"kind\":\"mesh\",\"name\":\"mesh\"}\n{\"Kind\":\"mesh\"}", "a.json:2: mesh mesh is already defined at "},
 		{"an empty name", "a.yaml", "kind: external-node\nname: ''\nspec: {Address: a}", "a.yaml:2: the external-node name is empty"},
 		{"a name that agents refuse", "a.yaml", "kind: policy\nname: a b", "a.yaml:1: policy a b: the name must contain only"},
 		{"a slash at the end of a name", "a.yaml", "kind: policy\nname: a/", "a.yaml:1: policy a/: the name must contain only"},
@@ -118,6 +128,35 @@ func TestErrorsHaveAPosition(t *testing.T) {
 			_, err := readTestFile(t, c.file, c.text)
 			if err == nil || !strings.Contains(err.Error(), c.want) {
 				t.Errorf("error %v, want %q", err, c.want)
+			}
+		})
+	}
+}
+
+func TestConsulFormats(t *testing.T) {
+	t.Parallel()
+	const resolver = `service-resolver web {"ConnectTimeout":"1m30s","DefaultSubset":"v1","Subsets":{"v1":{"OnlyPassing":true}}}`
+	const hcl = "Kind = \"service-resolver\"\nName = \"web\"\nConnectTimeout = \"90s\"\nDefaultSubset = \"v1\"\nSubsets = { v1 = { OnlyPassing = true } }"
+	for _, c := range []struct{ name, file, text, want string }{
+		{"HCL", "a.hcl", hcl, resolver},
+		{"HCL without an extension", "a", "# a: b\n/* c */ " + hcl, resolver},
+		{"HCL in snake case", "a.hcl", "kind = \"service-resolver\"\nname = \"web\"\nconnect_timeout = \"90s\"\ndefault_subset = \"v1\"\nsubsets \"v1\" { only_passing = true }", resolver},
+		{"JSON from config read", "a.json", `{"Kind":"service-resolver","Name":"web","ConnectTimeout":"90s","DefaultSubset":"v1","Subsets":{"v1":{"OnlyPassing":true}},"CreateIndex":4,"ModifyIndex":5}`, resolver},
+		{"JSON in snake case", "a.json", `{"kind":"service-resolver","name":"web","connect_timeout":"90s","default_subset":"v1","subsets":{"v1":{"only_passing":true}}}`, resolver},
+		{"an entry without a name", "a.json", `{"kind":"mesh"}`, "mesh mesh {}"},
+		{"untyped values", "a.hcl", "Kind = \"proxy-defaults\"\nName = \"global\"\nConfig { a = 1\nb = \"2\" }", `proxy-defaults global {"Config":{"a":1,"b":"2"}}`},
+		{"only a comment", "a.hcl", "# nothing\n", ""},
+		{"YAML that contains HCL", "a", "# a = b\nkind: key\nname: a\nspec:\n  Value: |-\n    Kind = 1", `key a {"Value":"Kind = 1"}`},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			t.Parallel()
+			found, err := readTestFile(t, c.file, c.text)
+			got := ""
+			for _, d := range found {
+				got += d.Title() + " " + string(d.Spec)
+			}
+			if err != nil || got != c.want {
+				t.Errorf("got %s, error %v\nwant %s", got, err, c.want)
 			}
 		})
 	}
@@ -207,7 +246,7 @@ func TestDirectories(t *testing.T) {
 		t.Error("a missing file was accepted")
 	}
 	empty := t.TempDir()
-	if _, err := ReadFiles([]string{empty}, nil); err == nil || !strings.Contains(err.Error(), "no .yaml, .yml or .json files found") {
+	if _, err := ReadFiles([]string{empty}, nil); err == nil || !strings.Contains(err.Error(), "no .yaml, .yml, .json or .hcl files found") {
 		t.Errorf("error for an empty directory: %v", err)
 	}
 }

@@ -101,12 +101,15 @@ func NewCommand(f *cli.Factory) *cobra.Command {
 	o := &applyOptions{desiredStateOptions: desiredStateOptions{f: f}}
 	cmd := &cobra.Command{
 		Use:   "apply [options] -f FILE",
-		Short: "Apply configuration from YAML or JSON files",
+		Short: "Apply configuration from YAML, JSON or HCL files",
 		Long: `Create or update KV keys, config entries, intentions, policies, roles, auth
 methods, prepared queries and external nodes from YAML or JSON files. A file can
 hold any number of documents, each with a kind, a name and a spec. If you pass a
 directory, all the files in it are read. Use "ctl export" to generate these
 files and "ctl diff" to preview the changes.
+
+Config entries can also be in Consul's HCL or JSON format, as for "ctl config
+write". If any file is invalid, nothing is applied.
 
 Objects that are not in the files are left unchanged. With --label, the command
 records which objects it applied. Add --prune to delete objects that were

@@ -164,6 +164,12 @@ func TestDiffExitCodes(t *testing.T) {
 	clitest.Check(t, NewDiffCommand, []clitest.Case{
 		{Name: "equal", Args: "diff -f -", In: a, Responses: responses{"GET /v1/kv/a": {Body: keyWithValue1}}, Out: "No differences.\n"},
 		{Name: "different", Args: "diff -f -", In: a, Responses: responses{"GET /v1/kv/a": {Body: keyWithValue2}}, Code: 1, Out: "~ key a (stdin:1)\n    -Value: \"2\"\n    +Value: \"1\"\n"},
+		{Name: "new", Args: "diff -f -", In: a + `{"kind":"key","name":"b"}`, Code: 1, Out: "+ key a (stdin:1)\n    +Value: \"1\"\n+ key b (stdin:1)\n"},
+		{
+			Name: "new, in HCL", Args: "diff -f -", In: "Kind = \"service-defaults\"\nName = \"web\"\nProtocol = \"http\"", Code: 1,
+			Responses: responses{"GET /v1/config/service-defaults": {Body: "[]"}},
+			Out:       "+ service-defaults web (stdin:1)\n    +Protocol: http\n",
+		},
 		{Name: "invalid", Args: "diff -f -", In: `{"kind":"key"}`, Code: 2, Err: "stdin:1: name is missing"},
 		{Name: "an unknown flag", Args: "diff -g x", Code: 2, Err: "unknown shorthand flag"},
 		{Name: "an error of the agent", Args: "diff -f -", In: a, Code: 2, Responses: responses{"GET /v1/kv/a": {Status: 500, Body: "broken"}}, Err: "Error reading the cluster state"},
@@ -174,6 +180,23 @@ func TestDiffExitCodes(t *testing.T) {
 		},
 		{Name: "refused", Args: "diff -f -", In: a, Code: 12, Responses: responses{"GET /v1/kv/a": {Status: 403, Body: "Permission denied"}}, Err: "Error reading the cluster state: Unexpected response code: 403 (Permission denied)"},
 	})
+}
+
+func TestDiffHidesSecretsOfNewObjects(t *testing.T) {
+	t.Parallel()
+	for _, document := range []string{
+		`{"kind":"prepared-query","name":"q","spec":{"Token":"s3cret","Service":{"Service":"web"}}}`,
+		`{"kind":"auth-method","name":"m","spec":{"Type":"kubernetes","Config":{"serviceaccountjwt":"s3cret"}}}`,
+		`{"kind":"external-node","name":"n","spec":{"Address":"a","Checks":[{"Name":"c","Definition":{"HTTP":"http://a",
+			"Interval":"1s","Header":{"Authorization":["a]","s3cret"]}}}]}}`,
+		`{"Kind":"service-router","Name":"web","Routes":[{"Destination":{"RequestHeaders":{"Set":{"authorization":"s3cret"}}}}]}`,
+	} {
+		agent := clitest.NewAgent(t, responses{"GET /v1/query": {Body: "[]"}, "GET /v1/catalog/node/n": {Body: "null"}})
+		got := clitest.Do(t, NewDiffCommand, clitest.Run{Args: []string{"diff", "-f", "-"}, In: document, Agent: agent})
+		if strings.Contains(got.Out, "s3cret") || !strings.Contains(got.Out, "(hidden)") {
+			t.Errorf("diff of %s:\n%s%s\nwant the secret to be hidden", document, got.Out, got.Err)
+		}
+	}
 }
 
 // TestQueriesAreReadOnce compares many prepared queries, for which agents have no path by name.

@@ -14,9 +14,9 @@ func NewDiffCommand(f *cli.Factory) *cobra.Command {
 		Use:   "diff [options] -f FILE",
 		Short: "Show the changes that ctl apply would make",
 		Long: `List the objects that "ctl apply" would create (+), update (~) or delete (-),
-along with the lines that differ. Nothing is changed. The output includes KV
-values; use -o name to list only names. Prepared query tokens, private keys and
-auth method credentials are redacted.
+along with the contents of new objects and the lines that differ. Nothing is
+changed. The output includes KV values; use -o name to list only names. Tokens,
+private keys, auth method credentials and Authorization headers are redacted.
 
 The exit code is 0 if there are no differences, 1 if there are differences, and
 2 or higher on errors such as an invalid file.`,

@@ -7,7 +7,6 @@ import (
 	"io"
 	"slices"
 
-	"github.com/ctl-sh/ctl/internal/api/entry"
 	"github.com/ctl-sh/ctl/internal/cli"
 	"github.com/ctl-sh/ctl/internal/cli/manifest"
 	"github.com/ctl-sh/ctl/internal/util/iostreams"
@@ -41,17 +40,17 @@ func toDifferences(changes []manifest.Change) []difference {
 }
 
 // secretFieldPattern matches the fields with secrets in the canonical form of a spec. Quotes in values are escaped, so
-// that a match is always a field.
-var secretFieldPattern = lazyregexp.New(`"(?:Token|PrivateKey|ServiceAccountJWT|OIDCClientSecret)":"(?:[^"\\]|\\.)*"`)
+// that a match is always a field. The keys of free-form maps keep the user's spelling, and a header can have a list of
+// values.
+var secretFieldPattern = lazyregexp.New(
+	`(?i)"(?:Token|Private_?Key|Service_?Account_?JWT|OIDC_?Client_?Secret|Authorization|X-Consul-Token)":` +
+		`(?:` + jsonStringPattern + `|\[(?:` + jsonStringPattern + `,?)+\])`)
+
+const jsonStringPattern = `"(?:[^"\\]|\\.)*"`
 
 // redactedSpec returns a document's spec with its secrets redacted, for CI logs. If old is not nil, it marks the
 // secrets that differ from old's.
 func redactedSpec(d manifest.Document, old *manifest.Document) json.RawMessage {
-	switch d.Kind {
-	case manifest.KindPreparedQuery, manifest.KindAuthMethod, entry.KindInlineCertificate:
-	default:
-		return d.Spec
-	}
 	return secretFieldPattern().ReplaceAllFunc(d.Spec, func(field []byte) []byte {
 		name, _, _ := bytes.Cut(field, []byte(":"))
 		if old != nil && !bytes.Contains(old.Spec, field) {
@@ -72,7 +71,7 @@ var differenceView = cli.View[difference]{
 			at = " (" + d.File + ")"
 		}
 		fmt.Fprintf(w, "%s %s %s%s\n", changeSymbols[d.Change], d.Kind, d.Name, at)
-		if d.Change == "update" {
+		if d.Change != "delete" {
 			_ = linediff.Write(w, "    ", specToYAML(d.Have), specToYAML(d.Want)) // write errors are kept by w, which is buffered
 		}
 	},
@@ -86,7 +85,11 @@ var differenceView = cli.View[difference]{
 	},
 }
 
+// specToYAML returns the lines of a spec. A missing or empty spec has none.
 func specToYAML(spec json.RawMessage) string {
+	if len(spec) == 0 || string(spec) == "{}" {
+		return ""
+	}
 	var b bytes.Buffer
 	if err := iostreams.WriteYAML(&b, spec); err != nil {
 		return string(spec)
