@@ -195,18 +195,32 @@ func outputMatchesPage(page, output string, beginning bool) bool {
 	return page == "" || page == output || beginning && strings.HasPrefix(output, page)
 }
 
-// TestIntegrationDemo checks what the pages do not show: a second demo reuses the first, and a demo leaves no processes
-// or files behind when it exits.
+// TestIntegrationDemo checks what the pages do not show: the printed mesh calls work, a second demo reuses the first,
+// and a demo leaves no processes or files behind when it exits.
 func TestIntegrationDemo(t *testing.T) {
 	t.Parallel()
 	binDir := binaryDir(t)
+	testenv.RequireProgram(t, "curl")
 	s := openShell(t, "bash", binDir)
+	s.runStep(step{"ctl demo\n", "Starting three servers and three client agents...\nThe demo is ready"})
+	printed, err := os.ReadFile(s.log)
+	if err != nil {
+		t.Fatal(err)
+	}
+	calls := regexp.MustCompile(`curl (\S+)\n +curl (\S+)\n +(ctl why .*)\n(?s:.*)web UI at (\S+)`).FindStringSubmatch(string(printed))
+	if calls == nil {
+		t.Fatalf("want two curl commands, ctl why and the web UI's URL in:\n%s", printed)
+	}
 	for _, st := range []step{
-		{"ctl demo\n", "Starting three servers and three client agents...\nThe demo is ready"},
-		{"ctl demo | head -n 1\n", "The demo is already running. Open the dashboard:"},
+		{"curl -s " + calls[1], `{"status": "ok"}`},
+		// The sidecar accepts the connection, then closes (52) or resets (56) it.
+		{"curl -s " + calls[2] + "; case $? in 52|56) echo denied; esac", "denied"},
+		{"ctl demo " + calls[3] + " | grep -i 'intention.*den'", ""},
+		{"curl -sf -o /dev/null " + calls[4], ""},
+		{"ctl demo | head -n 1\n", "The demo is already running. Open the web UI at http://127.0.0.5:8500/ui/ or start the dashboard:"},
 		{"ctl demo ctl kv get config/web/banner\n", "Free delivery this week"},
 		{"pkill -INT -x -f 'ctl demo'\n", ""},
-		{"pgrep -f config-file; ls $TMPDIR | grep ctl-demo; echo nothing left\n", "nothing left"},
+		{"pgrep -f 'config-file|proxy-id'; ls $TMPDIR | grep ctl-demo; echo nothing left\n", "nothing left"},
 	} {
 		s.runStep(st)
 	}

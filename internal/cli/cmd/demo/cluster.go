@@ -71,37 +71,46 @@ func (n node) agentConfigJSON(dir string) ([]byte, error) {
 	return json.MarshalIndent(conf, "", "  ")
 }
 
-// cluster runs the agents.
+// cluster runs the agents and the sidecar proxies.
 type cluster struct {
+	executable  string
 	dir         string
 	statusOut   io.Writer
 	agents      []*agent
-	failStartup context.CancelCauseFunc // aborts startup if an agent exits before the cluster is ready
-	ready       atomic.Bool             // once set, agents that exit are restarted
+	failStartup context.CancelCauseFunc // aborts startup if a child exits before the cluster is ready
+	ready       atomic.Bool             // once set, children that exit are restarted
 	wg          sync.WaitGroup
 }
 
 // agent is a node with its process.
 type agent struct {
 	node
-	logPath string
-	process atomic.Pointer[os.Process]
+	child *child
 }
 
-func (a *agent) pid() int { return a.process.Load().Pid }
+// child is a supervised process: an agent or a sidecar proxy.
+type child struct {
+	name, logPath string
+	process       atomic.Pointer[os.Process]
+}
+
+func (a *agent) pid() int { return a.child.process.Load().Pid }
+
+func (c *cluster) newChild(name string) *child {
+	return &child{name: name, logPath: filepath.Join(c.dir, name+".log")}
+}
 
 func newCluster(dir string, statusOut io.Writer, failStartup context.CancelCauseFunc) *cluster {
 	c := &cluster{dir: dir, statusOut: statusOut, failStartup: failStartup}
 	for _, n := range nodes {
-		c.agents = append(c.agents, &agent{node: n, logPath: filepath.Join(dir, n.name+".log")})
+		c.agents = append(c.agents, &agent{node: n, child: c.newChild(n.name)})
 	}
 	return c
 }
 
 // startAgents writes the configuration files and starts the agents, which run until ctx is done.
-func (c *cluster) startAgents(ctx context.Context) error {
-	self, err := os.Executable()
-	if err != nil {
+func (c *cluster) startAgents(ctx context.Context) (err error) {
+	if c.executable, err = os.Executable(); err != nil {
 		return err
 	}
 	for _, a := range c.agents {
@@ -113,40 +122,40 @@ func (c *cluster) startAgents(ctx context.Context) error {
 		if err := os.WriteFile(file, conf, 0o600); err != nil {
 			return err
 		}
-		c.wg.Go(func() { c.superviseAgent(ctx, a, self, "agent", "-config-file="+file) })
+		c.wg.Go(func() { c.supervise(ctx, a.child, "agent", "-config-file="+file) })
 	}
 	return nil
 }
 
-// wait blocks until all agents have exited.
+// wait blocks until all children have exited.
 func (c *cluster) wait() { c.wg.Wait() }
 
-// superviseAgent runs an agent until ctx is done, restarting it if it exits after the cluster is ready.
-func (c *cluster) superviseAgent(ctx context.Context, a *agent, command ...string) {
+// supervise runs this binary with args until ctx is done, restarting it if it exits after the cluster is ready.
+func (c *cluster) supervise(ctx context.Context, p *child, args ...string) {
 	for {
-		err := c.runAgentProcess(ctx, a, command)
+		err := c.runProcess(ctx, p, args)
 		switch {
 		case ctx.Err() != nil:
 			return
 		case !c.ready.Load():
-			c.failStartup(fmt.Errorf("agent %s exited (%w): %s", a.name, err, readLastLine(a.logPath)))
+			c.failStartup(fmt.Errorf("%s exited (%w): %s", p.name, err, readLastLine(p.logPath)))
 			return
 		}
-		fmt.Fprintf(c.statusOut, "%s exited (%v); restarting it in %v.\n", a.name, err, restartDelay)
+		fmt.Fprintf(c.statusOut, "%s exited (%v); restarting it in %v.\n", p.name, err, restartDelay)
 		if !backoff.Sleep(ctx, restartDelay) {
 			return
 		}
 	}
 }
 
-// runAgentProcess runs an agent until it exits. It kills the agent when ctx is done, since its data is temporary.
-func (c *cluster) runAgentProcess(ctx context.Context, a *agent, command []string) error {
-	log, err := os.OpenFile(a.logPath, os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
+// runProcess runs a child until it exits. It kills the child when ctx is done, since its data is temporary.
+func (c *cluster) runProcess(ctx context.Context, p *child, args []string) error {
+	log, err := os.OpenFile(p.logPath, os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
 	if err != nil {
 		return err
 	}
 	defer log.Close()
-	cmd := exec.CommandContext(ctx, command[0], command[1:]...)
+	cmd := exec.CommandContext(ctx, c.executable, args...)
 	subprocess.SetProcessGroup(cmd) // Ctrl-C reaches only this process, which stops the agents
 	killOnParentExit(cmd)
 	cmd.Stdout, cmd.Stderr = log, log
@@ -154,7 +163,7 @@ func (c *cluster) runAgentProcess(ctx context.Context, a *agent, command []strin
 	if err := cmd.Start(); err != nil {
 		return err
 	}
-	a.process.Store(cmd.Process)
+	p.process.Store(cmd.Process)
 	return cmd.Wait()
 }
 

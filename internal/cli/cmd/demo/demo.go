@@ -39,8 +39,8 @@ func NewCommand(f *cli.Factory) *cobra.Command {
 		Short: "Start a local demo cluster with sample services",
 		Long: `Start a local demo cluster with three servers, three client agents and the
 services of a sample online shop. Some services are broken on purpose, others
-hold locks, and one node is in maintenance mode. There are also KV keys and
-intentions to edit. Press Ctrl-C to stop the demo.
+hold locks, three have sidecar proxies, and one node is in maintenance mode.
+There are also KV keys and intentions to edit. Press Ctrl-C to stop the demo.
 
 If you pass a COMMAND, it runs with CTL_HTTP_ADDR set to the demo cluster's
 address, and the cluster stops when the command exits.
@@ -81,7 +81,7 @@ func (o *options) run(ctx context.Context, command []string) (err error) {
 	case len(command) > 0:
 		return o.execUserCommand(ctx, command)
 	}
-	_, err = fmt.Fprintf(o.f.Streams.Out, "The demo is already running. Open the dashboard:\n\n    %s\n\n", o.dashboardCommandLine())
+	_, err = fmt.Fprintf(o.f.Streams.Out, "The demo is already running. %s", o.formatUIHint())
 	return err
 }
 
@@ -104,20 +104,31 @@ See which checks are failing and why, then fix the orders service:
     %s health
     %s kv put %s %d
 
+%s
 Kill the leader, %s. Another server takes over, and the old leader restarts after %v:
 
     kill -9 %d
 
-Agent logs are in %s. Open the dashboard:
-
-    %s
-
-`, len(services), entryNode.httpURL(), ctl, ctl, poolKey, requiredPoolSize, leader.name, restartDelay, leader.pid(), dir, o.dashboardCommandLine())
+Logs are in %s.
+%s`, len(services), entryNode.httpURL(), ctl, ctl, poolKey, requiredPoolSize, o.formatMeshHint(),
+		leader.name, restartDelay, leader.pid(), dir, o.formatUIHint())
 	return err
 }
 
-func (o *options) dashboardCommandLine() string {
-	return o.f.BinaryName + " dash -http-addr=" + entryNode.httpURL()
+func (o *options) formatMeshHint() string {
+	return fmt.Sprintf(`Call the %[1]s service through the service mesh. Intentions allow the first
+call (from %[2]s) and deny the second (from %[3]s):
+
+    curl %[4]s
+    curl %[5]s
+    %[6]s why %[3]s %[1]s
+`, meshDestination, allowedCaller.service, deniedCaller.service,
+		allowedCaller.upstreamURL(), deniedCaller.upstreamURL(), o.f.BinaryName)
+}
+
+func (o *options) formatUIHint() string {
+	return fmt.Sprintf("Open the web UI at %[1]s/ui/ or start the dashboard:\n\n    %[2]s dash -http-addr=%[1]s\n\n",
+		entryNode.httpURL(), o.f.BinaryName)
 }
 
 // runDemoCluster runs the demo until ctx is done or command exits.
@@ -145,7 +156,7 @@ func (o *options) runDemoCluster(ctx context.Context, command []string) (err err
 	if err := c.startAgents(ctx); err != nil {
 		return err
 	}
-	if err := o.seedAndAwaitChecks(ctx); err != nil {
+	if err := o.seedAndAwaitChecks(ctx, func() { c.startSidecars(ctx) }); err != nil {
 		if signalCtx.Err() != nil {
 			return cli.ErrInterrupted
 		}
@@ -167,9 +178,9 @@ func (o *options) runDemoCluster(ctx context.Context, command []string) (err err
 	return nil
 }
 
-// seedAndAwaitChecks waits for a leader, writes the KV keys and config entries, puts a node into maintenance mode, and
-// waits until every check has run.
-func (o *options) seedAndAwaitChecks(ctx context.Context) error {
+// seedAndAwaitChecks waits for a leader, writes the KV keys and config entries, starts the sidecars, puts a node into
+// maintenance mode, and waits until every check has run and the mesh carries traffic.
+func (o *options) seedAndAwaitChecks(ctx context.Context, startSidecars func()) error {
 	ctx, cancel := context.WithTimeout(ctx, startTimeout)
 	defer cancel()
 	for _, pair := range seedKV {
@@ -186,6 +197,7 @@ func (o *options) seedAndAwaitChecks(ctx context.Context) error {
 			return fmt.Errorf("write config entry %s/%s: %w", e.GetKind(), e.GetName(), err)
 		}
 	}
+	startSidecars()
 	owner, err := newAPIClient(maintenanceNode)
 	if err != nil {
 		return err
@@ -195,13 +207,17 @@ func (o *options) seedAndAwaitChecks(ctx context.Context) error {
 		return err
 	}
 	query := new(api.QueryOptions).WithContext(ctx)
-	return pollUntilSuccess(ctx, "the health checks", func() error {
+	err = pollUntilSuccess(ctx, "the health checks", func() error {
 		checks, _, err := o.client.Health().State(api.HealthAny, query)
 		if err != nil {
 			return err
 		}
-		return verifyChecksHaveRun(checks)
+		return errors.Join(verifyChecksHaveRun(checks), verifySidecarsPass(checks))
 	})
+	if err != nil {
+		return err
+	}
+	return pollUntilSuccess(ctx, "the service mesh", func() error { return allowedCaller.callUpstream(ctx) })
 }
 
 // verifyChecksHaveRun returns an error unless every service check has run and maintenance mode is on.
@@ -216,6 +232,9 @@ func verifyChecksHaveRun(checks api.HealthChecks) error {
 	want := 0
 	for _, s := range services {
 		want += len(s.nodes)
+		if s.hasSidecar() {
+			want += len(s.nodes)
+		}
 	}
 	if ran < want || !maintenance {
 		return fmt.Errorf("%d of %d checks have run", ran, want)

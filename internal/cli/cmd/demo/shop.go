@@ -138,13 +138,17 @@ func serviceDefinitions(target node) []map[string]any {
 			if n != target {
 				continue
 			}
-			list = append(list, map[string]any{
+			definition := map[string]any{
 				"name": s.name, "port": s.port, "address": target.address, "tags": []string{s.tag},
 				"check": map[string]any{
 					"name": s.name + " health", "http": fmt.Sprintf("http://%s:%d/health", target.address, s.port),
 					"interval": "2s", "timeout": "1s", "status": api.HealthPassing,
 				},
-			})
+			}
+			if s.hasSidecar() {
+				definition["connect"] = map[string]any{"sidecar_service": s.sidecarDefinition(n)}
+			}
+			list = append(list, definition)
 		}
 	}
 	return list
