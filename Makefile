@@ -63,7 +63,7 @@ image: # Build the container image and load it into Docker, if running: make ima
 
 # These two targets exit with code 0 on Ctrl-C, regardless of the binary's exit code.
 run: build ## Build ctl and start a single in-memory development server
-	@trap 'exit 0' INT; $(BIN)/ctl agent -dev -log-level=info
+	@trap 'exit 0' INT; $(BIN)/ctl agent -dev
 
 demo: build ## Build ctl and start a demo cluster with some failing services to explore
 	@trap 'exit 0' INT; CTL=$(BIN)/ctl ./scripts/demo.sh

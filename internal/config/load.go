@@ -30,7 +30,6 @@ type Input struct {
 const devDefaults = `
 server = true
 bind_addr = "127.0.0.1"
-log_level = "DEBUG"
 enable_debug = true
 disable_keyring_file = true
 ui_config { enabled = true }

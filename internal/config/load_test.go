@@ -106,7 +106,7 @@ func TestMerge(t *testing.T) {
 		{name: "limits", check: func(c *Config) any { return []int{c.Limits.HTTPMaxConnsPerClient, c.Limits.KVMaxValueSize} }, want: []int{200, 524288}},
 		{name: "-dev", in: Input{Dev: true}, check: func(c *Config) any {
 			return []any{c.DevMode, c.Server, c.BindAddr, c.UI.Enabled, c.EnableDebug, c.LogLevel, c.Performance.RaftMultiplier, c.GossipLAN.ProbeInterval}
-		}, want: []any{true, true, "127.0.0.1", true, true, "DEBUG", 1, 100 * time.Millisecond}},
+		}, want: []any{true, true, "127.0.0.1", true, true, "INFO", 1, 100 * time.Millisecond}},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			got, _, err := loadTexts(t, c.in, c.texts...)

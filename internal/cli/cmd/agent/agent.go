@@ -124,7 +124,7 @@ func (o *options) superviseAgent(ctx context.Context, a *agent.Agent, rt *config
 	if address := localHTTPAddress(rt); address != "" && rt.DevMode && !rt.LogJSON && o.f.Streams.OutTerminal {
 		go func() { // exits when ctx is done
 			if a.AwaitCluster(ctx) {
-				fmt.Fprint(o.f.Streams.Out, formatDevHint(o.f.BinaryName, address))
+				fmt.Fprint(o.f.Streams.Out, formatDevHint(o.f.BinaryName, address, webUIURL(rt)))
 			}
 		}()
 	}

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"io"
 	"net"
+	"path"
 	"slices"
 	"strings"
 
@@ -29,6 +30,9 @@ func printBanner(w io.Writer, rt *config.Runtime, b buildinfo.Info) {
 		clients = append(clients, l.Address)
 	}
 	line("Client Addr", "[%s] (HTTP: %d, HTTPS: %d, DNS: %d)", strings.Join(clients, " "), rt.Ports.HTTP, rt.Ports.HTTPS, rt.Ports.DNS)
+	if url := webUIURL(rt); url != "" {
+		line("Web UI", "%s", url)
+	}
 	wan := "off"
 	if rt.SerfWAN.IsValid() {
 		wan = fmt.Sprint(rt.SerfWAN.Advertise.Port())
@@ -59,19 +63,32 @@ func describeTLSMode(verified, hasCert bool) string {
 }
 
 // formatDevHint returns the text printed on a terminal once a dev agent is ready: commands to try, with the agent's
-// address unless it is the default.
-func formatDevHint(program, address string) string {
+// address unless it is the default, and the web UI's URL unless it is empty.
+func formatDevHint(program, address, uiURL string) string {
 	option := ""
 	if address != agentconn.DefaultAddress {
 		option = " -http-addr=" + shellquote.Quote(address)
 	}
-	return fmt.Sprintf(`
+	hint := fmt.Sprintf(`
 ==> The agent is ready. Press Ctrl-C to stop it. In another terminal, try:
 
     %[1]s members%[2]s
     %[1]s dash%[2]s
 
 `, program, option)
+	if uiURL != "" {
+		hint += "    Web UI: " + uiURL + "\n\n"
+	}
+	return hint
+}
+
+// webUIURL returns the URL of the web UI for a browser on the same host, or "" if there is none.
+func webUIURL(rt *config.Runtime) string {
+	address := localHTTPAddress(rt)
+	if !rt.UI.Enabled && rt.UI.Dir == "" || !strings.HasPrefix(address, "http") {
+		return ""
+	}
+	return address + strings.TrimSuffix(path.Join("/", rt.UI.ContentPath), "/") + "/"
 }
 
 // localHTTPAddress returns the address of the agent's HTTP API for commands on the same host, or "" if the API is

@@ -5,7 +5,34 @@ import (
 	"testing"
 
 	"github.com/ctl-sh/ctl/internal/config"
+	"github.com/ctl-sh/ctl/internal/util/buildinfo"
+	"github.com/ctl-sh/ctl/internal/util/hclfile"
 )
+
+func TestBannerShowsWebUI(t *testing.T) {
+	for settings, want := range map[string]string{
+		`client_addr = "0.0.0.0"`:                     "http://127.0.0.1:8500/ui/",
+		`ui_config { content_path = "/a/b" }`:         "http://127.0.0.1:8500/a/b/",
+		`ui_config { enabled = false }`:               "",
+		`ports { http = -1 }`:                         "",
+		`addresses { http = "unix:///run/ctl.sock" }`: "",
+	} {
+		cfg, _, err := config.Load(config.Input{Dev: true, Sources: []hclfile.File{{Name: "a.hcl", Data: []byte(settings)}}})
+		if err != nil {
+			t.Fatal(err)
+		}
+		rt, _, err := cfg.Resolve(config.LocalHost())
+		if err != nil {
+			t.Fatal(err)
+		}
+		var banner strings.Builder
+		printBanner(&banner, rt, buildinfo.Info{})
+		_, rest, _ := strings.Cut(banner.String(), "Web UI: ")
+		if got, _, _ := strings.Cut(rest, "\n"); got != want {
+			t.Errorf("web UI with %s = %q, want %q", settings, got, want)
+		}
+	}
+}
 
 func TestFormatDevHint(t *testing.T) {
 	tests := []struct {
@@ -21,7 +48,7 @@ func TestFormatDevHint(t *testing.T) {
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
-			if got := formatDevHint("bin/ctl", localHTTPAddress(&tt.rt)); !strings.Contains(got, tt.want) {
+			if got := formatDevHint("bin/ctl", localHTTPAddress(&tt.rt), ""); !strings.Contains(got, tt.want) {
 				t.Errorf("the text\n%s\ndoes not contain %q", got, tt.want)
 			}
 		})
