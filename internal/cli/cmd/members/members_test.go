@@ -97,7 +97,7 @@ const jsonLeftAndFailed = `[
         "Port": 8301,
         "Tags": {
             "ap": "team",
-            "build": "1.21.4",
+            "build": "1.21.4:ctl0.3.0",
             "dc": "dc1",
             "role": "node",
             "segment": "zone-a",
