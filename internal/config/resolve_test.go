@@ -207,7 +207,7 @@ func TestResolveProblems(t *testing.T) {
 	}{
 		{"no private address", `{}`, newTestHost(), "advertise_addr: No private IPv4 address found"},
 		{"several private addresses", `{}`, newTestHost("10.0.0.7", "172.17.0.1"), "Multiple private IPv4 addresses found. Please configure one with 'bind' and/or 'advertise'."},
-		{"bind to several", `{"bind_addr":"{{ two }}"}`, newTestHost(), "a.json:1:14: bind_addr: \"{{ two }}\" names 10.9.0.1 and 10.9.0.2: multiple addresses found; specify a single IP address"},
+		{"bind to several", `{"bind_addr":"{{ two }}"}`, newTestHost(), "a.json:1:14: bind_addr: \"{{ two }}\" resolves to 10.9.0.1 and 10.9.0.2: multiple addresses found; specify a single IP address"},
 		{"TLS for gRPC without its port", `{"ports":{"grpc":8502},"tls":{"grpc":{"verify_incoming":true}}}`, newTestHost("10.0.0.7"), "ports.grpc: tls.grpc requires TLS"},
 		{"bind to nothing", `{"bind_addr":""}`, newTestHost(), "bind_addr cannot be empty"},
 		{"bind to a name", `{"bind_addr":"localhost"}`, newTestHost(), `"localhost" is not an IP address`},

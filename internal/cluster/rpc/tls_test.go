@@ -231,7 +231,7 @@ func TestWrongPeersAreRejected(t *testing.T) {
 	bad := invalidCerts(t, p)
 	why := map[string]string{
 		"expired": "expired", "not yet valid": "is not valid until", "of another authority": "does not trust",
-		"for another host": "server.dc2.consul, localhost, 127.0.0.1, not for server.dc1.consul", "of a client": "client.dc1.consul", "of the command line": "cli.dc1.consul",
+		"for another host": "server.dc2.consul, localhost, 127.0.0.1, not server.dc1.consul", "of a client": "client.dc1.consul", "of the command line": "cli.dc1.consul",
 	}
 	for name, protocol := range map[string]string{"Raft": tlsconf.ProtocolRaft, "RPC": tlsconf.ProtocolRPC} {
 		t.Run(name+" with the right certificate", func(t *testing.T) {
@@ -324,7 +324,7 @@ func TestWrongServersAreRejected(t *testing.T) {
 	p := newPKI(t)
 	why := map[string]string{
 		"expired": "expired on", "not yet valid": "is not valid until", "of another authority": "does not trust",
-		"for another host": "not for server.dc1.consul", "of a client": "not for server.dc1.consul", "of the command line": "not for server.dc1.consul",
+		"for another host": "not server.dc1.consul", "of a client": "not server.dc1.consul", "of the command line": "not server.dc1.consul",
 	}
 	log, logger := newLogLines()
 	s := p.newTLSStore(logger, nil)

@@ -18,7 +18,7 @@ func TestSecondHolderIsRejected(t *testing.T) {
 		t.Fatal(err)
 	}
 	_, err = Acquire(dir)
-	if !failure.Is(err, failure.Conflict) || !strings.Contains(err.Error(), fmt.Sprintf("pid %d:", os.Getpid())) {
+	if !failure.Is(err, failure.Conflict) || !strings.Contains(err.Error(), fmt.Sprintf("pid %d;", os.Getpid())) {
 		t.Errorf("second Acquire = %v, want a Conflict naming this process", err)
 	}
 	if err := l.Unlock(); err != nil {

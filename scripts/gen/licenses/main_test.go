@@ -54,7 +54,7 @@ func TestRender(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, part := range []string{"  MIT            x/a v1.0.0\n", "  Apache-2.0     x/c v3.0.0\n", "\nx/a v1.0.0\nx/b v2.0.0\n\nMIT License\n", "Notice of x/c v3.0.0\n\nBy C.\n"} {
+	for _, part := range []string{"  MIT            x/a v1.0.0\n", "  Apache-2.0     x/c v3.0.0\n", "\nx/a v1.0.0\nx/b v2.0.0\n\nMIT License\n", "Notice for x/c v3.0.0\n\nBy C.\n"} {
 		if !strings.Contains(string(got), part) {
 			t.Errorf("%q is not in\n%s", part, got)
 		}

@@ -41,7 +41,7 @@ func TestProtectionsAreEnforcedOrRejected(t *testing.T) {
 		{`"Kind":"http-route","Name":"r","Rules":[{"Services":[{"Name":"web","Filters":` + jwt + `}]}]`, true, "do not verify JWTs"},
 		{
 			`"Kind":"jwt-provider","Name":"p","JSONWebKeySet":{"Remote":{"URI":"http://a/keys",
-				"JWKSCluster":{"TLSCertificates":{"TrustedCA":{"Filename":"ca.pem"}}}}}`, true, "use https",
+				"JWKSCluster":{"TLSCertificates":{"TrustedCA":{"Filename":"ca.pem"}}}}}`, true, "use an https URI",
 		},
 	} {
 		s := newServer(t, c.mesh, configentryapi.Config{})
