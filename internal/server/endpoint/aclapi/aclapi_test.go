@@ -168,7 +168,7 @@ func TestBootstrap(t *testing.T) {
 	write("1")
 	s.expectResponse("PUT acl/bootstrap", "", "500 Invalid bootstrap reset index (specified 1, reset index: ")
 	write("one")
-	s.expectResponse("PUT acl/bootstrap", "", "500 the file ")
+	s.expectResponse("PUT acl/bootstrap", "", "500 "+reset+" must contain the numeric reset index")
 	write(regexp.MustCompile(`index: (\d+)`).FindStringSubmatch(denied)[1] + "\n")
 	s.expectResponse("PUT acl/bootstrap", "", "200 {")
 	if _, err := os.Stat(reset); !os.IsNotExist(err) {
