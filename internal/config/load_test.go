@@ -308,7 +308,7 @@ func TestWarnings(t *testing.T) {
 		{name: "bootstrap_expect 3", texts: []string{`{"server":true,"bootstrap_expect":3}`}},
 		{name: "bootstrap_expect 1", texts: []string{`{"server":true,"bootstrap_expect":1}`}},
 		{name: "bootstrap_expect 2", texts: []string{`{"server":true,"bootstrap_expect":2}`}, want: []string{"loses quorum"}},
-		{name: "bootstrap_expect even", texts: []string{`{"server":true,"bootstrap_expect":4}`}, want: []string{"4 servers tolerate no more failures than 3"}},
+		{name: "bootstrap_expect even", texts: []string{`{"server":true,"bootstrap_expect":4}`}, want: []string{"4 servers has the same failure tolerance as a cluster of 3"}},
 		{name: "underscore in the datacenter", texts: []string{`{"datacenter":"a_b"}`}, want: []string{"cannot issue certificates"}},
 		{name: "node name", texts: []string{`{"node_name":"a.b"}`}, want: []string{"will not be discoverable via DNS due to invalid characters"}},
 		{name: "-dev alone is quiet", in: Input{Dev: true}},

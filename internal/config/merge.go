@@ -69,7 +69,7 @@ func (c *Config) deriveDefaults(out *hclfile.Report) {
 		c.LogLevel = "ERROR"
 	}
 	if c.Bootstrap && c.Server && !c.DevMode { // before bootstrap_expect = 1 becomes bootstrap, which needs no warning
-		out.Warn(c.Origin("bootstrap"), "bootstrap", "this server can elect itself leader, so setting this on more "+
+		out.Warn(c.Origin("bootstrap"), "bootstrap", "this setting lets a server elect itself leader, so enabling it on more "+
 			"than one server can split the cluster; use bootstrap_expect instead")
 	}
 	if c.BootstrapExpect == 1 {

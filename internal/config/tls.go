@@ -160,8 +160,8 @@ func (v validator) validateAutoEncrypt() {
 	a := v.c.AutoEncrypt
 	switch {
 	case a.TLS && v.c.Server:
-		v.addProblem([]string{"auto_encrypt.tls", "server"}, "remove it (servers use tls.defaults.cert_file, and "+
-			"auto_encrypt.allow_tls to issue client certificates)", "only client agents can request a certificate from the servers")
+		v.addProblem([]string{"auto_encrypt.tls", "server"}, "remove it; servers load their certificate from "+
+			"tls.defaults.cert_file and issue client certificates with auto_encrypt.allow_tls", "only client agents can request a certificate from the servers")
 	case a.AllowTLS && !v.c.Server:
 		v.addProblem([]string{"auto_encrypt.allow_tls", "server"}, "use auto_encrypt.tls on client agents instead", "only servers can issue certificates")
 	case a.AllowTLS && !v.c.Connect.Enabled:
@@ -185,7 +185,7 @@ func (v validator) validateAutoEncrypt() {
 		return
 	}
 	if a.AllowTLS && v.c.Server && !rpc.VerifyIncoming {
-		v.addWarning("auto_encrypt.allow_tls", "client certificates are issued but not required, because "+
+		v.addWarning("auto_encrypt.allow_tls", "servers issue client certificates but do not require them, because "+
 			"tls.internal_rpc.verify_incoming is disabled")
 	}
 }

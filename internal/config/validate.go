@@ -134,7 +134,8 @@ func (v validator) warnBootstrapExpect() {
 	if n == 2 {
 		v.addWarning("bootstrap_expect", "a cluster with 2 servers loses quorum if either one fails; use 3 or 5 servers")
 	} else if n%2 == 0 {
-		v.addWarning("bootstrap_expect", "%d servers tolerate no more failures than %d; use an odd number of servers", n, n-1)
+		v.addWarning("bootstrap_expect", "a cluster of %d servers has the same failure tolerance as a cluster of %d; use an "+
+			"odd number of servers", n, n-1)
 	}
 }
 
@@ -217,7 +218,7 @@ func (v validator) validateGossipKey() {
 func (v validator) validateLogging() {
 	c := v.c
 	if !slices.Contains([]string{"TRACE", "DEBUG", "INFO", "WARN", "ERROR"}, c.LogLevel) {
-		v.addProblem([]string{"log_level"}, "use one of these levels", "Invalid log level: %s. Valid log levels are: [TRACE DEBUG INFO WARN ERROR]", strings.ToLower(c.LogLevel))
+		v.addProblem([]string{"log_level"}, "use one of the listed levels", "Invalid log level: %s. Valid log levels are: [TRACE DEBUG INFO WARN ERROR]", strings.ToLower(c.LogLevel))
 	}
 	facilities := strings.Fields("KERN USER MAIL DAEMON AUTH SYSLOG LPR NEWS UUCP CRON AUTHPRIV FTP LOCAL0 LOCAL1 LOCAL2 LOCAL3 LOCAL4 LOCAL5 LOCAL6 LOCAL7")
 	if c.EnableSyslog && !slices.Contains(facilities, strings.ToUpper(c.SyslogFacility)) {

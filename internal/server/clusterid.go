@@ -112,7 +112,7 @@ func (s *Server) resetWhenSuperseded(ctx context.Context, ready func()) error {
 	case <-ctx.Done():
 		return nil
 	}
-	s.log.Warn("cluster was recovered from raft/peers.json without this server, rejoining as a new server and replicating all data")
+	s.log.Warn("cluster was recovered from a raft/peers.json file that omits this server; rejoining as a new server and replicating all data")
 	if err := s.node.Abandon(ctx, "superseded", func() error { return nil }); ctx.Err() == nil {
 		return err
 	}

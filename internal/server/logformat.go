@@ -117,8 +117,8 @@ func (f *logFormatManager) runFormatUpgrades(ctx context.Context) error {
 		}
 		f.outdated.Set(outdated)
 		if names := strings.Join(outdated, ", "); names != logged {
-			f.log.Info("some servers run an older version or are not responding; requests that they may not support will be "+
-				"rejected until they are upgraded or removed", "servers", names)
+			f.log.Info("some servers run an older version or are not responding; requests that use newer features will be "+
+				"rejected until those servers are upgraded or removed", "servers", names)
 			logged = names
 		}
 		_, changed := f.servers()

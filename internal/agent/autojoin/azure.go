@@ -66,7 +66,8 @@ func (a azureProvider) listAddresses(ctx context.Context, e joinspec.Entry) ([]s
 			return nil, errPaginationLoop
 		}
 		if !sameSchemeAndHost(page.Next, reqURL) {
-			return nil, errors.New("the link to the next page of results points to a different host, where the access token is not valid")
+			return nil, errors.New("cannot fetch the next page of results: its link points to a different host, where the " +
+				"access token is not valid")
 		}
 		reqURL = page.Next
 	}

@@ -74,7 +74,7 @@ func TestAzure(t *testing.T) {
 		"subscription_id=sub-1" + tag:                                  "10.0.0.4 10.0.0.6",
 		"subscription_id=sub-1 resource_group=rg vm_scale_set=consul":  "10.1.0.4",
 		"subscription_id=sub-1 resource_group=rg vm_scale_set=other":   "error: status 403 Forbidden: The client 'app' does not have authorization",
-		"subscription_id=sub-2" + tag:                                  "error: the link to the next page of results points to a different host",
+		"subscription_id=sub-2" + tag:                                  "error: cannot fetch the next page of results: its link points to a different host",
 		"subscription_id=empty" + tag:                                  "error: no matching running instances found",
 		tag:                                                            "error: missing subscription_id",
 		"subscription_id=sub-1 client_id=app tenant_id=tenant-1" + tag: "10.0.0.4 10.0.0.6", // managed identity

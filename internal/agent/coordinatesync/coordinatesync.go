@@ -66,7 +66,8 @@ func New(cfg Config, api *client.Client) *Syncer {
 }
 
 // errDisabled is returned if the servers do not accept coordinates.
-var errDisabled = errors.New("the servers have disable_coordinates set and do not accept network coordinates; set it on this agent as well")
+var errDisabled = errors.New("the servers do not accept network coordinates because they have disable_coordinates set; set " +
+	"disable_coordinates on this agent as well")
 
 // Run compares and sends the coordinate until ctx is canceled.
 func (s *Syncer) Run(ctx context.Context, ready func()) error {

@@ -147,7 +147,7 @@ func (i *Issuer) handleRedeemCredential(ctx context.Context, r *Redemption) (*Gr
 		return nil, errInvalid
 	}
 	if !i.cfg.ACLs.Enabled() { // the resolver would allow everything, although the calling agent checks tokens
-		return nil, failure.New(failure.Unavailable, "the server that issued the credential has not enabled ACLs yet")
+		return nil, failure.New(failure.Unavailable, "cannot verify the credential: the server that issued it has not enabled ACLs yet")
 	}
 	resolver := authz.Resolver(i.cfg.ACLs)
 	if p.op == readDenials || p.op == setAgentToken { // as their routes do

@@ -30,7 +30,7 @@ func invalidMessageReason(message any, localTerm, localLastIndex uint64) string 
 		return implausibleTermReason(m.Term, localTerm)
 	case *raft.InstallSnapshotRequest:
 		if m.LastLogIndex > localLastIndex+maxIndexStep || m.LastLogTerm > m.Term {
-			return fmt.Sprintf("snapshot ends at index %d in term %d", m.LastLogIndex, m.LastLogTerm)
+			return fmt.Sprintf("invalid snapshot position (index %d, term %d)", m.LastLogIndex, m.LastLogTerm)
 		}
 		return implausibleTermReason(m.Term, localTerm)
 	case *raft.AppendEntriesRequest:
@@ -101,8 +101,9 @@ func (g *guardedTransport) clonedServerReason(from raft.RPCHeader) string {
 	if addr == "" || equalAddrIgnoringZone(addr, string(from.Addr)) {
 		return ""
 	}
-	return fmt.Sprintf("server %s is expected at %s; if its address changed, wait for gossip to propagate the new one; if it "+
-		"is still running there, the sender is a clone and must be stopped", from.ID, addr)
+	return fmt.Sprintf("server %s sent a message from an unexpected address (expected %s). If the server moved, wait for "+
+		"gossip to propagate its new address. If it is still running at the expected address, the sender is a "+
+		"clone and must be stopped", from.ID, addr)
 }
 
 // equalAddrIgnoringZone reports whether two addresses, host:port, are equal. It ignores IPv6 zones, which

@@ -165,7 +165,7 @@ func CheckRejoinAge(dir string, maxAge time.Duration, now time.Time) error {
 	}
 	var m serverMetadata
 	if err := json.Unmarshal(b, &m); err != nil {
-		return fmt.Errorf("%s is corrupt: %w; remove the file if this server was stopped less than %v ago", path, err, maxAge)
+		return fmt.Errorf("%s is corrupt: %w; if this server has been down for less than %v, remove the file", path, err, maxAge)
 	}
 	if downtime := now.Sub(time.Unix(m.LastSeenUnix, 0)); downtime > maxAge {
 		return fmt.Errorf("this server was last seen %v ago, which exceeds server_rejoin_age_max (%v), and may have been "+

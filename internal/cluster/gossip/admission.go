@@ -254,7 +254,8 @@ func (a *admission) rejectEarlyInboundJoinLocked(members ...*candidate) error {
 	}
 	for _, c := range members {
 		if c.cluster != "" && !strings.EqualFold(c.name, a.name) {
-			return fmt.Errorf("member %q at %s temporarily rejected: this agent must join its configured addresses first", c.name, c.addr)
+			return fmt.Errorf("member %q at %s temporarily rejected: this agent is still trying to join the addresses in its "+
+				"own configuration", c.name, c.addr)
 		}
 	}
 	return nil
@@ -528,7 +529,7 @@ func (a *admission) admitUnlessDuplicateLocked(c *candidate) error {
 	sameName := strings.EqualFold(c.name, a.name)
 	switch {
 	case c.addr == a.self && !sameName && a.cluster != "" && c.cluster != "" && c.cluster != a.cluster:
-		return fmt.Errorf("member %q at %s rejected: this agent has taken over its address and is in a different cluster", c.name, c.addr)
+		return fmt.Errorf("member %q at %s rejected: this agent now uses that address and belongs to a different cluster", c.name, c.addr)
 	case a.self == "" || c.addr == a.self:
 		return nil // this agent, perhaps in its state before a restart
 	case sameName:
@@ -548,7 +549,8 @@ func (a *admission) admitUnlessDuplicateLocked(c *candidate) error {
 		a.conflicts.record(conflict)
 		return conflict
 	case r.id != c.id && r.id != "" && r.rival != c.id && time.Since(r.since) < takeoverDelay:
-		return fmt.Errorf("member %q at %s temporarily rejected: an agent with the same name at %s failed less than %s ago and may recover",
+		return fmt.Errorf("member %q at %s temporarily rejected: its name belongs to the agent at %s, which failed less than "+
+			"%s ago and may recover",
 			c.name, c.addr, r.addr, takeoverDelay)
 	}
 	a.filter.Unblock(c.addr)

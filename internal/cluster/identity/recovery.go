@@ -53,6 +53,6 @@ func (s *Store) checkRecoveryOrSupersedeLocked(p Peer) error {
 		}
 		return failure.Newf(failure.Conflict, "server %s was removed from the cluster by raft/peers.json", id.Server)
 	default:
-		return failure.Newf(failure.Conflict, "servers %s and %s were not recovered from the same file; %s", id.Server, p.Server, advice)
+		return failure.Newf(failure.Conflict, "servers %s and %s were not recovered from the same peers.json file; %s", id.Server, p.Server, advice)
 	}
 }

@@ -154,8 +154,8 @@ func isHostLocalAddress(address string) bool {
 // randomEnd is the offset in a TLS stream just past the client random. Source: RFC 8446, sections 4.1.2 and 5.1.
 const randomEnd = 5 + 4 + 2 + 32
 
-var errConnectionLoop = errors.New("connection loop detected: another cluster or a load balancer is routing traffic for its " +
-	"own services back to this gateway")
+var errConnectionLoop = errors.New("connection loop detected: traffic sent to another cluster was routed back to this gateway " +
+	"by that cluster or by a load balancer")
 
 // trackHelloRejectingLoops registers a connection by its ClientHello. It fails if the gateway is already forwarding the
 // same connection: peers choose the addresses that the gateway forwards to, and a loop would let one client exhaust the

@@ -36,8 +36,8 @@ type transparentServer struct {
 type flow struct{ from, to string }
 
 // errRedirectLoop rejects a connection that the proxy dialed itself, which would otherwise loop forever.
-var errRedirectLoop = errors.New("redirect loop: the destination is not an allowed upstream, and the kernel redirects the " +
-	"proxy's own connections to it back to the proxy")
+var errRedirectLoop = errors.New("redirect loop: the proxy's own connection was redirected back to the proxy, and the " +
+	"destination is not an allowed upstream")
 
 // transparentListenAddress returns where a transparent proxy accepts connections, if r is one.
 func transparentListenAddress(r *proxycfg.Registration) (address, bool) {

@@ -75,7 +75,7 @@ func TestIntegrationTransparent(t *testing.T) {
 
 	// The kernel's rules also apply to the connection that the proxy dials to a non-service address.
 	expectReset(t, &net.Dialer{Timeout: testTimeout}, "240.0.0.8:3306")
-	web.waitForLog("the kernel redirects the proxy's own connections", 1)
+	web.waitForLog("the proxy's own connection was redirected back", 1)
 
 	from := net.Dialer{LocalAddr: &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1), Port: 50001}, Timeout: testTimeout}
 	other, err := net.Listen("tcp", "10.9.9.9:0")

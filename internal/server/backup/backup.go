@@ -190,7 +190,8 @@ func (r *snapshotJob) saveAndPruneIfDue(ctx context.Context) (time.Duration, err
 	}
 	if others > 0 && !r.foreignLogged {
 		r.foreignLogged = true
-		r.Logger.Warn("found snapshots for this datacenter from another cluster or an older version; they will not be deleted automatically",
+		r.Logger.Warn("found snapshots that another cluster or an older version saved for this datacenter; they will not be "+
+			"deleted automatically",
 			"location", r.Storage.String(), "count", others, "cluster", cluster)
 	}
 	start := time.Now()
@@ -214,7 +215,7 @@ func (r *snapshotJob) saveAndPruneIfDue(ctx context.Context) (time.Duration, err
 	}
 	saved, ok := findSnapshot(stored, name)
 	if !ok {
-		return 0, fmt.Errorf("%s does not list the snapshot %s that was just saved", r.Storage, name)
+		return 0, fmt.Errorf("cannot verify the saved snapshot: %s does not list %s", r.Storage, name)
 	}
 	took := time.Since(start)
 	r.status.Update(func(status Status) Status { status.Last, status.Took = saved, took; return status })

@@ -80,7 +80,7 @@ func applyInstallRoot(tx *store.WriteTxn, c *InstallRoot) (any, error) {
 	case rootID(old) != c.Replaces:
 		return nil, rootChangedError(c.Replaces, rootID(old))
 	case c.Root.ID == "" || c.Key == "" || c.Root.ID == c.Replaces:
-		return nil, failure.New(failure.Invalid, "a root requires a unique ID and a key")
+		return nil, failure.New(failure.Invalid, "invalid CA root: a unique ID and a key are required")
 	}
 	a, err := getConfig(nil, tx.Txn)
 	if err != nil {

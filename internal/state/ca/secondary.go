@@ -56,8 +56,8 @@ func (c *AdoptRoots) validateAndGetActiveRoot() (*Root, error) {
 	i := slices.IndexFunc(c.Roots, func(r Root) bool { return r.Active })
 	if i < 0 || c.ClusterID == "" || c.Roots[i].ID == "" || c.Roots[i].Signing == "" ||
 		slices.ContainsFunc(c.Roots[i+1:], func(r Root) bool { return r.Active }) {
-		return nil, failure.New(failure.Invalid, "a secondary datacenter requires a cluster ID and exactly one active root "+
-			"with an intermediate certificate")
+		return nil, failure.New(failure.Invalid, "invalid CA roots: a secondary datacenter requires a cluster ID and exactly "+
+			"one active root with an intermediate certificate")
 	}
 	return &c.Roots[i], nil
 }

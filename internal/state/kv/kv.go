@@ -147,7 +147,8 @@ func modifyIndexOrZero(e *Entry) uint64 {
 func setEntry(tx *store.WriteTxn, old *Entry, c *Change) error {
 	e := &Entry{Key: c.Key, Value: c.Value, Flags: c.Flags, Expires: c.Expires, CreateIndex: tx.Index, ModifyIndex: tx.Index}
 	if old != nil && old.Session != "" && c.Expires != 0 {
-		return failure.Newf(failure.Invalid, "cannot set a ttl on locked key %q: the holder would lose the lock without notice", c.Key)
+		return failure.Newf(failure.Invalid, "cannot set a ttl on locked key %q: the lock holder would lose the lock without "+
+			"notice when the key expires", c.Key)
 	}
 	if old != nil {
 		if old.Flags == c.Flags && old.Expires == c.Expires && bytes.Equal(old.Value, c.Value) {

@@ -54,7 +54,7 @@ func applyChange(tx *store.WriteTxn, c *Change) (any, error) {
 		return nil, err
 	}
 	if old != nil && !c.Accept && !Matches(old.Lineage, c.Pin.Lineage) {
-		return nil, failure.Newf(failure.Conflict, "data from datacenter %s was replicated from a different cluster", old.Datacenter)
+		return nil, failure.Newf(failure.Conflict, "the existing replica of datacenter %s came from a different cluster", old.Datacenter)
 	}
 	return nil, tx.Put(Table, &c.Pin)
 }

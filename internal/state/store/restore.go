@@ -125,7 +125,8 @@ func (d *DB) applyRestoreEntry(e Entry) Result {
 	return Result{Err: d.activateStagedRestore(e.Index, &r)}
 }
 
-var errOtherRestore = failure.New(failure.Conflict, "another restore has started, or an entry is missing")
+var errOtherRestore = failure.New(failure.Conflict, "the restore was interrupted: another restore has started, or some of the "+
+	"snapshot data is missing")
 
 // stageRestoreRows adds rows to the staged state. If it fails, it discards the staged state.
 func (d *DB) stageRestoreRows(s *Stage) error {
@@ -313,7 +314,7 @@ func (d *DB) CheckBackup(r io.Reader) error {
 			return nil
 		}
 		if table.New == nil {
-			return failure.New(failure.Invalid, "a row precedes the first table")
+			return failure.New(failure.Invalid, "invalid snapshot: found a row before any table header")
 		}
 		row := table.New()
 		if _, err := row.UnmarshalMsg(b); err != nil {

@@ -178,11 +178,11 @@ func readFrames(r io.Reader, visit func(kind byte, b []byte) error) error {
 		case frameEnd:
 			want, n := binary.Uvarint(b)
 			if n <= 0 || want != rows {
-				return failure.Newf(failure.Invalid, "snapshot contains %d rows, expected %d", rows, want)
+				return failure.Newf(failure.Invalid, "invalid snapshot: found %d rows, expected %d", rows, want)
 			}
 			return expectEOF(in)
 		default:
-			return failure.Newf(failure.Invalid, "unknown frame type %q", kind)
+			return failure.Newf(failure.Invalid, "invalid snapshot: unknown frame type %q", kind)
 		}
 		if err := visit(kind, b); err != nil {
 			return err

@@ -25,7 +25,7 @@ func TestKeyring(t *testing.T) {
 	if pools = list(&api.QueryOptions{LocalOnly: true, RelayFactor: 3}); len(pools) != 1 || pools[0].WAN {
 		t.Errorf("local only: %+v", pools)
 	}
-	mustContain(t, op.KeyringUse(second, nil), "do not have it")
+	mustContain(t, op.KeyringUse(second, nil), "do not have the new key")
 	mustContain(t, op.KeyringInstall("c2hvcnQ=", nil), "key size must be 16, 24 or 32 bytes")
 	must(t, op.KeyringInstall(second, &api.WriteOptions{RelayFactor: 1}))
 	mustContain(t, op.KeyringRemove(first, nil), "it is the primary key on these members")

@@ -183,7 +183,7 @@ func trafficPathJSON(to, upstream string, proxies int, steps ...string) string {
 
 func TestTrafficPaths(t *testing.T) {
 	const (
-		healthy = `{"Check":"source","OK":true,"Text":"the proxy of web is healthy"}`
+		healthy = `{"Check":"source","OK":true,"Text":"the sidecar proxy for web is healthy"}`
 		denied  = `{"Check":"intention","OK":false,"Text":"the intention * => db denies the calls","Command":"ctl intention create web db"}`
 		others  = `{"From":"web","To":"*","Steps":[]},{"From":"db","To":"web","Proxies":1,"Steps":[]}`
 	)
@@ -196,14 +196,14 @@ func TestTrafficPaths(t *testing.T) {
 			Out: `web cannot connect to db: the intention * => db denies the calls.
 
 web => db
-  yes  the proxy of web is healthy
+  yes  the sidecar proxy for web is healthy
   no   the intention * => db denies the calls
        ctl intention create web db
 `,
 		},
 		{
 			Name: "upstreams replace what could be called", Args: "why web db", Responses: respondWith(trafficPathJSON("db", "db", 0, denied), trafficPathJSON("spare", "db", 1, healthy)),
-			Out: "web can connect to db.\n\nweb => spare, via upstream db\n  yes  the proxy of web is healthy\n",
+			Out: "web can connect to db.\n\nweb => spare, via upstream db\n  yes  the sidecar proxy for web is healthy\n",
 		},
 		{
 			Name: "a part of the calls", Args: "why -o name web db", Responses: respondWith(trafficPathJSON("db", "db", 1, healthy), trafficPathJSON("spare", "db", 1, denied)),

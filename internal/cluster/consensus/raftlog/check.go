@@ -108,7 +108,7 @@ func (d *Disk) verifyAllEntries(newestSnapshot EntryID, mark Mark) (v scanResult
 			v.lastTerm, v.lastSum = l.Term, s
 		case err == nil:
 			return v, &durable.CorruptionError{Path: d.segmentPathFor(i), Index: i,
-				Reason: fmt.Sprintf("term %d follows term %d, current term %d", l.Term, v.lastTerm, v.term)}
+				Reason: fmt.Sprintf("invalid entry term %d (previous entry's term is %d, current term is %d)", l.Term, v.lastTerm, v.term)}
 		case i < newestSnapshot.Index && durable.IsCorruption(err):
 			v.drop = i
 			continue

@@ -93,8 +93,8 @@ func (m *markFile) load() error {
 		}
 	}
 	if m.seq == 0 {
-		return &durable.CorruptionError{Path: m.path, Reason: "both slots have invalid checksums, so the log cannot be " +
-			"checked for truncation; remove the file to accept the log as is"}
+		return &durable.CorruptionError{Path: m.path, Reason: "cannot check the Raft log for truncation because both records " +
+			"in this file have invalid checksums; remove the file to accept the log as is"}
 	}
 	return nil
 }

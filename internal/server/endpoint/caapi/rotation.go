@@ -231,7 +231,7 @@ func (a *caAPI) rotateNotYetValidRoot(ctx context.Context, tx *store.Txn, r *ca.
 	}
 	log := a.Logger.With("root", r.ID, "valid_from", time.Unix(r.NotBefore, 0).UTC())
 	if caState.Settings.RootCert != "" {
-		log.Error("root certificate is not valid yet, so certificates it signed will be rejected", "hint", "check the clock, or set a different RootCert")
+		log.Error("root certificate is not valid yet, so any certificates signed with it will be rejected", "hint", "if the server clocks are correct, set a RootCert that is already valid")
 		return nil
 	}
 	log.Warn("root certificate is not valid yet, rotating it", "hint", "check the server clocks")

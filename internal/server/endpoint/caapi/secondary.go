@@ -344,8 +344,8 @@ func (a *caAPI) warnOnClockSkew(primaryTime, now time.Time) {
 	if behind := time.Until(primaryTime); ahead <= maxClockSkew && behind <= maxClockSkew {
 		return
 	}
-	a.Logger.Warn("clock skew detected between this server and the primary datacenter; certificates signed by the server that "+
-		"is ahead are not yet valid on the others",
+	a.Logger.Warn("clock skew detected between this server and the primary datacenter; servers whose clocks are behind will "+
+		"treat new certificates as not yet valid",
 		"primary", a.Primary, "ahead", ahead.Round(time.Second), "hint", "synchronize the clocks on all servers")
 }
 

@@ -92,7 +92,7 @@ func (a *API) authorizeDNSProbe(ctx context.Context, token string) error {
 	}
 	for _, r := range []authz.Resource{authz.Service, authz.Node} {
 		if err := authz.RequirePrefix(ctx, a.Authz, token, r, "", authz.Read); err != nil {
-			return fmt.Errorf("%w; this query runs with the agent's DNS token, so your token requires read access to %s_prefix \"\"", err, r)
+			return fmt.Errorf("%w; because this query runs with the agent's DNS token, your own token must have read access to %s_prefix \"\"", err, r)
 		}
 	}
 	return nil

@@ -109,7 +109,8 @@ func (a *lineageAPI) handleRepinSourceCluster(ctx context.Context, r *httpapi.Re
 	}
 	if datacenter == "" || strings.EqualFold(datacenter, a.Datacenter) {
 		return nil, failure.Newf(failure.BadRequest,
-			"specify the source datacenter that %s replicates from, and send the request to the datacenter that holds the replicas", a.Datacenter)
+			"missing or invalid source datacenter; specify the datacenter that %s replicates from, and send the request to "+
+				"the datacenter that holds the replicas", a.Datacenter)
 	}
 	o := client.Options{Datacenter: datacenter, Query: url.Values{httpapi.LineageParam: {""}}}
 	resp, err := a.client.Get(ctx, "/v1/status/leader", o, nil)

@@ -201,10 +201,10 @@ var (
 func reasonNotToUseKey(key string, members []gossip.MemberKeys) string {
 	members = slices.DeleteFunc(slices.Clone(members), func(m gossip.MemberKeys) bool { return m.Status == gossip.StatusFailed })
 	if missing := describeMatchingMembers(members, func(m gossip.MemberKeys) bool { return m.Problem == "" && !slices.Contains(m.Keys, key) }); len(missing) > 0 {
-		return "cannot change the primary key because these members do not have it and would be cut off: " + strings.Join(missing, ", ") + "; install it first"
+		return "cannot change the primary key because these members do not have the new key and would be cut off: " + strings.Join(missing, ", ") + "; install it first"
 	}
 	if unresponsive := describeMatchingMembers(members, func(m gossip.MemberKeys) bool { return m.Problem != "" }); len(unresponsive) > 0 {
-		return "cannot change the primary key because these members have not confirmed that they have it: " + strings.Join(unresponsive, ", ") + "; try again when they respond, or remove them from the cluster"
+		return "cannot change the primary key because these members have not confirmed that they have the new key: " + strings.Join(unresponsive, ", ") + "; try again when they respond, or remove them from the cluster"
 	}
 	return ""
 }

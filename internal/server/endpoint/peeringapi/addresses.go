@@ -272,7 +272,8 @@ func (f *peerAddressFilter) dialServer(ctx context.Context, dial peerlink.Dialer
 		return nil, err
 	}
 	if slices.ContainsFunc(ips, rejects) {
-		return nil, failure.New(failure.Invalid, "the address belongs to a node in this cluster or is host-local")
+		return nil, failure.New(failure.Invalid, "the peer address is not allowed: it belongs to a node in this cluster or is "+
+			"local to this host")
 	}
 	var errs []error
 	for _, ip := range ips {

@@ -195,8 +195,8 @@ func (a *peeringAPI) storePeerRootsAndAddresses(ctx context.Context, p *peering.
 	}
 	if len(ignored) > 0 {
 		a.rateLimitersForPeering(p.ID).ignoredLog.Do(func() {
-			a.Logger.Warn("ignored peer mesh gateways whose addresses do not resolve, belong to local nodes or are "+
-				"host-local; set the wan tagged address on the peer cluster's gateways",
+			a.Logger.Warn("ignored peer mesh gateways with unusable addresses (unresolvable, local to this host, or used by a "+
+				"node in this cluster); set the wan tagged address on the peer cluster's gateways",
 				"peer", p.Name, "first", ignored[0], "ignored", len(ignored))
 		})
 	}
@@ -298,7 +298,8 @@ func newRejectionWelcome(err error) *peerlink.Welcome {
 
 // errUnknownPeering does not terminate the caller's peering. A cluster that was rebuilt, or restored from an older
 // snapshot, has deleted nothing, and may get the peering back with the next restore.
-var errUnknownPeering = errors.New("unknown peering: it was deleted, or the cluster must be restored from a snapshot that contains it")
+var errUnknownPeering = errors.New("unknown peering: it was deleted, or the cluster lost it and must be restored from a " +
+	"snapshot that includes the peering")
 
 // authenticateOrRedeemToken returns the peering that a connection belongs to. If the Hello has a token's secret, the
 // token is redeemed.

@@ -331,7 +331,7 @@ func TestInternalServersAreNotDialed(t *testing.T) {
 	b.registerInstance("n1", "db", api.Passing)
 	b.servers.Store(&[]string{"10.0.0.9:8503"})
 	a.servers.Store(&[]string{a.address, "169.254.169.254:80", "ip6-localhost:22", "inner.test:22", "mixed.test:22", ":22"})
-	if status, body := b.establish("a", a.generateToken("b")); status == 200 || !strings.Contains(body, "is host-local") {
+	if status, body := b.establish("a", a.generateToken("b")); status == 200 || !strings.Contains(body, "is local to this host") {
 		t.Errorf("establish: got %d %s, want a rejection of the addresses", status, body)
 	}
 	b.dialed.Range(func(address, _ any) bool {

@@ -30,7 +30,7 @@ func (a *snapshotAPI) handleStartOrPollRestore(ctx context.Context, r *httpapi.R
 	}
 	defer t.mu.Unlock()
 	if t.upload == nil {
-		return nil, failure.New(failure.BadRequest, "the transfer is not a restore")
+		return nil, failure.New(failure.BadRequest, "invalid request: this snapshot transfer was started as a save, not a restore")
 	}
 	if t.result == nil {
 		if err := a.tryAcquireRestoreLock(); err != nil {

@@ -352,7 +352,7 @@ func TestTransferOfTheOtherKindIsRejected(t *testing.T) {
 	}
 	save, restore := begin("save"), begin("restore")
 	for _, r := range [][2]string{{"GET", "save/" + restore}, {"PUT", "restore/" + save + "/finish"}} {
-		if resp := send(r[0], r[1]); resp.Status != 400 || !bytes.Contains(resp.Body, []byte("the transfer is not a")) {
+		if resp := send(r[0], r[1]); resp.Status != 400 || !bytes.Contains(resp.Body, []byte("this snapshot transfer was started as a")) {
 			t.Errorf("%s: got %d %s, want 400", r, resp.Status, resp.Body)
 		}
 	}

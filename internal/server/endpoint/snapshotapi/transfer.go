@@ -179,7 +179,7 @@ func (a *snapshotAPI) handleReadChunk(ctx context.Context, r *httpapi.Request) (
 	}
 	defer t.mu.Unlock()
 	if t.chunks == nil {
-		return nil, failure.New(failure.BadRequest, "the transfer is not a save")
+		return nil, failure.New(failure.BadRequest, "invalid request: this snapshot transfer was started as a restore, not a save")
 	}
 	switch at {
 	case t.offset - int64(len(t.lastChunk)):

@@ -128,7 +128,7 @@ func (r *topologyReader) diagnoseImportedService(c *Connection) ([]Step, error) 
 	case found.Proxies == "":
 		s.Text = c.To + " has no sidecar proxy in " + peerName
 	case found.Proxies == api.Critical:
-		s.Text = "no proxy of " + c.To + " in " + peerName + " is healthy"
+		s.Text = c.To + " has no healthy sidecar proxy in " + peerName
 	default:
 		s.OK, s.Text = true, c.To+" is healthy in "+peerName+"; that cluster's intentions apply to this traffic"
 	}

@@ -40,7 +40,7 @@ func TestGateways(t *testing.T) {
 		local  = `{"Kind":"proxy-defaults","Name":"global","MeshGateway":{"Mode":"local"}}`
 		west   = `sidecar web {"DestinationName":"mysql","DestinationPeer":"west","LocalBindPort":9191}`
 		access = "yes the default intention policy allows this traffic"
-		caller = "yes the proxy of web is healthy"
+		caller = "yes the sidecar proxy for web is healthy"
 		to     = caller + "\nyes web reaches db at 127.0.0.1:9191 through a proxy upstream\n" + access
 		toWest = caller + "\nyes web reaches mysql at 127.0.0.1:9191 through a proxy upstream\n"
 	)
@@ -53,21 +53,21 @@ func TestGateways(t *testing.T) {
 	}{
 		{
 			name: "an ingress gateway", call: "front db", writes: []string{"gateway front ingress-gateway", front, "sidecar db"},
-			want: "yes the instance of front is healthy\nyes clients reach db on port 3306 of front\n" + access + "\nyes the instance of db is healthy",
+			want: "yes the front instance is healthy\nyes clients reach db on port 3306 of front\n" + access + "\nyes the db instance is healthy",
 		},
 		{
 			name: "an ingress gateway without the service", call: "front web", writes: []string{"gateway front ingress-gateway", "failing front", front, "sidecar web"},
-			want: "no the instance of front is failing health checks; ctl why front\n" +
-				"no no listener on front routes to web: add the service to a listener in the gateway's ingress-gateway config entry\n" + access + "\nyes the instance of web is healthy",
+			want: "no the front instance is failing health checks; ctl why front\n" +
+				"no no listener on front routes to web: add the service to a listener in the gateway's ingress-gateway config entry\n" + access + "\nyes the web instance is healthy",
 		},
 		{
 			name: "an API gateway without a route", call: "gw db", writes: []string{"gateway gw api-gateway", "sidecar db"},
-			want: "yes the instance of gw is healthy\nno no route from gw to db: create an http-route or tcp-route config entry whose parent is gw\n" +
-				access + "\nyes the instance of db is healthy",
+			want: "yes the gw instance is healthy\nno no route from gw to db: create an http-route or tcp-route config entry whose parent is gw\n" +
+				access + "\nyes the db instance is healthy",
 		},
 		{
 			name: "a terminating gateway", call: "web db", writes: []string{"sidecar web " + toDB, "service db", "failing db", behind, "gateway outside terminating-gateway"},
-			want: to + "\nyes the terminating gateway of db is healthy\nno the instance of db is failing health checks; ctl why db",
+			want: to + "\nyes the terminating gateway for db is healthy\nno the db instance is failing health checks; ctl why db",
 		},
 		{
 			name: "a terminating gateway that does not run", call: "web db", writes: []string{"sidecar web " + toDB, "service db", behind},
@@ -76,17 +76,17 @@ func TestGateways(t *testing.T) {
 		{
 			name: "another datacenter without gateways here", call: "web db", writes: []string{"sidecar web " + toDB, far, local},
 			want: to + "\nno this traffic requires a mesh gateway, but datacenter dc1 has none; ctl connect proxy -gateway=mesh -register\n" +
-				"yes the instances of db in datacenter dc2 are not checked here; ctl why -datacenter=dc2 db",
+				"yes the db instances in datacenter dc2 are not checked here; ctl why -datacenter=dc2 db",
 		},
 		{
 			name: "another datacenter with a gateway here", call: "web db", writes: []string{"sidecar web " + toDB, far, local, "gateway mg mesh-gateway"},
-			want: to + "\nyes the mesh gateway of datacenter dc1 is healthy\nyes the instances of db in datacenter dc2 are not checked here; ctl why -datacenter=dc2 db",
+			want: to + "\nyes the mesh gateway for datacenter dc1 is healthy\nyes the db instances in datacenter dc2 are not checked here; ctl why -datacenter=dc2 db",
 		},
 		{
 			name: "gateways that only the upstream selects", call: "web db",
 			writes: []string{`sidecar web {"DestinationName":"db","LocalBindPort":9191,"MeshGateway":{"Mode":"local"}}`, far, "gateway mg mesh-gateway", "failing mg"},
-			want: to + "\nno the mesh gateway of datacenter dc1 is failing health checks; ctl why mg\n" +
-				"yes the instances of db in datacenter dc2 are not checked here; ctl why -datacenter=dc2 db",
+			want: to + "\nno the mesh gateway for datacenter dc1 is failing health checks; ctl why mg\n" +
+				"yes the db instances in datacenter dc2 are not checked here; ctl why -datacenter=dc2 db",
 		},
 		{
 			name: "another cluster", call: "web mysql", writes: []string{west}, peer: func(s *server) { s.addPeering(true, "passing") },
@@ -107,17 +107,17 @@ func TestGateways(t *testing.T) {
 		{
 			name: "a redirect to another cluster", call: "web db", peer: func(s *server) { s.addPeering(true, "critical") },
 			writes: []string{"sidecar web " + toDB, `{"Kind":"service-resolver","Name":"db","Redirect":{"Service":"mysql","Peer":"west"}}`},
-			want:   strings.TrimSuffix(to, access) + "no no proxy of mysql in peer west is healthy",
+			want:   strings.TrimSuffix(to, access) + "no mysql has no healthy sidecar proxy in peer west",
 		},
 		{
 			name: "a caller of another cluster", call: "x web", writes: []string{"sidecar web", `{"Kind":"service-intentions","Name":"web","Sources":[{"Name":"x","Peer":"west","Action":"allow"}]}`},
 			want: "no web is not exported to peer west; ctl services export -name=web -consumer-peers=west\n" +
 				"no this traffic requires a mesh gateway, but datacenter dc1 has none; ctl connect proxy -gateway=mesh -register\n" +
-				"yes intention west/x => web allows this traffic\nyes the instance of web is healthy",
+				"yes intention west/x => web allows this traffic\nyes the web instance is healthy",
 		},
 		{
 			name: "a gRPC program", call: "web api", writes: []string{"native api"},
-			want: "yes web has no sidecar proxy, so it can connect only as a proxyless gRPC client; ctl connect grpc web\nyes gRPC clients reach api as xds:///api\n" + access + "\nyes the instance of api is healthy",
+			want: "yes web has no sidecar proxy, so it can connect only as a proxyless gRPC client; ctl connect grpc web\nyes gRPC clients reach api as xds:///api\n" + access + "\nyes the api instance is healthy",
 		},
 	} {
 		t.Run(c.name, func(t *testing.T) {

@@ -95,7 +95,7 @@ func (r *topologyReader) diagnoseDownstream(c *Connection) ([]Step, error) {
 // diagnoseSourceInMesh checks that the downstream is in the mesh.
 func diagnoseSourceInMesh(c *Connection, from *serviceInstances) Step {
 	s := Step{Check: CheckSource}
-	label := "proxy"
+	label := "sidecar proxy"
 	if from.native || from.gatewayKind != "" {
 		label = "instance"
 	}
@@ -120,16 +120,22 @@ func formatHealthSummary(healthy, all int, label, service string) string {
 		if healthy == 0 {
 			state = "is failing health checks"
 		}
-		return "the " + label + " of " + service + " " + state
+		if label == "instance" {
+			return "the " + service + " instance " + state
+		}
+		return "the " + label + " for " + service + " " + state
 	}
-	plural := label + "s"
-	if label == "proxy" {
-		plural = "proxies"
+	subject := label + "s for " + service
+	switch label {
+	case "instance":
+		subject = "instances of " + service
+	case "sidecar proxy":
+		subject = "sidecar proxies for " + service
 	}
 	if healthy == 0 {
-		return fmt.Sprintf("all %d %s of %s are failing health checks", all, plural, service)
+		return fmt.Sprintf("all %d %s are failing health checks", all, subject)
 	}
-	return fmt.Sprintf("%d of %d %s of %s are healthy", healthy, all, plural, service)
+	return fmt.Sprintf("%d of %d %s are healthy", healthy, all, subject)
 }
 
 // diagnoseUpstreamConfig checks that the downstream has a way to connect to the destination.
@@ -232,7 +238,7 @@ func (r *topologyReader) diagnoseDestination(c *Connection) ([]Step, error) {
 	case healthy > 0:
 		s.OK, s.Text = true, formatHealthSummary(healthy, instances, "instance", c.To)
 	case remoteDC != "":
-		s.OK, s.Text = true, "the instances of "+c.To+" in datacenter "+remoteDC+" are not checked here"
+		s.OK, s.Text = true, "the "+c.To+" instances in datacenter "+remoteDC+" are not checked here"
 		s.Command = shellquote.FormatCommand("why -datacenter="+shellquote.Quote(remoteDC), c.To)
 	case !to.registered:
 		s.Text, s.Command = c.To+" is not registered", shellquote.FormatCommand("why", c.To)
@@ -243,7 +249,7 @@ func (r *topologyReader) diagnoseDestination(c *Connection) ([]Step, error) {
 	case instances == 0:
 		s.Text, s.Command = "config entries route this traffic to other services", shellquote.FormatCommand("config chain", cmp.Or(c.Upstream, c.To))
 	case proxy != "":
-		s.Text, s.Command = formatHealthSummary(0, instances, "proxy", c.To), shellquote.FormatCommand("why", proxy)
+		s.Text, s.Command = formatHealthSummary(0, instances, "sidecar proxy", c.To), shellquote.FormatCommand("why", proxy)
 	default:
 		s.Text, s.Command = formatHealthSummary(0, instances, "instance", c.To), shellquote.FormatCommand("why", c.To)
 	}

@@ -200,7 +200,7 @@ func TestSteps(t *testing.T) {
 	}{
 		{"nothing is registered", nil, "web is not registered; ctl why web"},
 		{"no proxy", []string{"service web"}, "web has no sidecar proxy: add connect { sidecar_service {} } to its registration"},
-		{"the proxy fails", append(working, "critical web"), "the proxy of web is failing health checks; ctl why web-sidecar-proxy"},
+		{"the proxy fails", append(working, "critical web"), "the sidecar proxy for web is failing health checks; ctl why web-sidecar-proxy"},
 		{"no upstream", []string{"sidecar web", "sidecar db"}, "web has no upstream for db: add one with a local_bind_port to its proxy registration"},
 		{"a transparent proxy needs none", []string{"transparent web", "sidecar db"}, ""},
 		{"all works", working, ""},
@@ -208,9 +208,9 @@ func TestSteps(t *testing.T) {
 		{"denied for one", append(working, intentionEntry("web", "db", "deny")), "intention web => db denies this traffic; ctl intention create -replace web db"},
 		{"the destination is not registered", working[:2], "db is not registered; ctl why db"},
 		{"the destination has no proxy", working[:3], "db has no sidecar proxy: add connect { sidecar_service {} } to its registration"},
-		{"the destination fails, and so does its proxy", append(working, "failing db", "critical db"), "the instance of db is failing health checks; ctl why db"},
-		{"the destination fails, but its proxy passes", append(working, "failing db"), "the instance of db is failing health checks; ctl why db"},
-		{"only the proxy of the destination fails", append(working, "critical db"), "the proxy of db is failing health checks; ctl why db-sidecar-proxy"},
+		{"the destination fails, and so does its proxy", append(working, "failing db", "critical db"), "the db instance is failing health checks; ctl why db"},
+		{"the destination fails, but its proxy passes", append(working, "failing db"), "the db instance is failing health checks; ctl why db"},
+		{"only the proxy of the destination fails", append(working, "critical db"), "the sidecar proxy for db is failing health checks; ctl why db-sidecar-proxy"},
 		{
 			"an empty subset", append(working, `{"Kind":"service-resolver","Name":"db","DefaultSubset":"v2","Subsets":{"v2":{"Filter":"Service.Meta.version == \"2\""}}}`),
 			"the subset filter matches no instances; ctl config chain db",
@@ -222,7 +222,7 @@ func TestSteps(t *testing.T) {
 		},
 		{
 			"failover to another service", append(working, "critical db", "sidecar spare", `{"Kind":"service-resolver","Name":"db","Failover":{"*":{"Service":"spare"}}}`),
-			"the proxy of db is failing health checks; ctl why db-sidecar-proxy",
+			"the sidecar proxy for db is failing health checks; ctl why db-sidecar-proxy",
 		},
 	} {
 		t.Run(c.name, func(t *testing.T) {
