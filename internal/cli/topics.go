@@ -40,7 +40,7 @@ func lookupTopic(name string) (Topic, bool) {
 func writeEnvironmentHelp(w io.Writer) {
 	fmt.Fprintln(w, wrapText(`These environment variables configure how commands connect to an agent. The order of precedence is: flag, CTL_* variable, CONSUL_* variable, current context, default. Run "ctl config explain" to see where each setting comes from.
 
-An empty variable is treated as unset. If multiple token sources have the same precedence, a token file is preferred, then a token command. A context selected with --context has the same precedence as a flag. If a flag or variable sets a different address, the current context is ignored entirely.`, helpWidth))
+An empty variable is treated as unset. If multiple token sources have the same precedence, ctl uses the token file first, then the token command, then the token value. A context selected with --context has the same precedence as a flag. If a flag or variable sets a different address, the current context is ignored entirely.`, helpWidth))
 	fmt.Fprintln(w)
 	for _, s := range agentconn.Settings() {
 		if s.Hidden || s.Env == "" {
@@ -58,7 +58,7 @@ An empty variable is treated as unset. If multiple token sources have the same p
 }
 
 func writeExitCodesHelp(w io.Writer) {
-	fmt.Fprint(w, wrapText(`Exit codes are Consul-compatible. Codes marked "detailed" are used when you pass --exit-codes detailed or set CTL_EXIT_CODES=detailed, and always by commands that do not exist in Consul. Otherwise, these failures exit with code 1.`, helpWidth)+"\n\n")
+	fmt.Fprint(w, wrapText(`Exit codes are Consul-compatible. Codes marked "detailed" are always used by commands that do not exist in Consul. Other commands exit with code 1 instead, unless you pass --exit-codes detailed or set CTL_EXIT_CODES=detailed.`, helpWidth)+"\n\n")
 	for _, c := range ExitCodes() {
 		text := wrapText(strings.ReplaceAll(c.Meaning, "`", ""), helpWidth-7)
 		fmt.Fprintf(w, "  %3d  %s\n", c.Code, strings.ReplaceAll(text, "\n", "\n       "))

@@ -68,9 +68,9 @@ Next, create tokens for your applications. Run "ctl acl denied" to see which
 requests still lack permissions, then "ctl acl enforce" to start denying them.
 If any agents were unreachable, run this command again.
 
-The agent you connect to receives its tokens directly; the others fetch theirs
-from a server. If the servers verify certificates, each of those agents must
-have a certificate issued for its node.
+This command sets the tokens on the agent that you connect to. All other agents
+fetch their tokens from a server. If the servers verify TLS certificates, an
+agent needs a certificate issued for its own node to fetch its tokens.
 
 If the cluster is configured with acl.enabled, use "ctl acl bootstrap" instead.`,
 		Example: "ctl acl init\nctl acl init -token-out /root/management.token",
@@ -472,8 +472,8 @@ requests when you run "ctl acl init".`,
 			fmt.Fprintf(f.Streams.Err, "Could not reach agent %s; any requests it recorded are not listed.\n", name)
 		}
 		if len(list) == 0 && len(unreached) > 0 {
-			return cli.Failf("Cannot determine whether any requests lacked permissions. Use a token with agent:read, or run " +
-				"this command on the unreachable agents.")
+			return cli.Failf("Cannot determine whether any requests would be denied, because some agents could not be " +
+				"queried. Use a token with agent:read, or run this command on each of those agents.")
 		}
 		return cli.ShowDocument(out, violationsView, list, list, nil)
 	}

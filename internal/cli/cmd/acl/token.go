@@ -117,7 +117,8 @@ func newTokenUpdateCommand(f *cli.Factory) *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "update [options]", Short: "Update a token", Args: cli.NoArguments,
 		Long: `Update a token. The policies, roles or identities that you specify replace the
-existing ones of the same type. To add to them instead, use the -append-* flags.`,
+existing ones of the same type. To keep the existing ones as well, use the
+-append-* flags.`,
 		Example: "ctl acl token update -accessor-id 4b7c9a1e -append-policy-name deploy",
 	}
 	selected := tokens.addSelectorFlags(cmd)

@@ -35,8 +35,8 @@ func newPruneCommand(f *cli.Factory) *cobra.Command {
 along with all their services and checks. Use --dry-run to print the equivalent
 commands without running them.
 
-The servers record when each check becomes critical. Checks that were already
-critical before the servers started recording this are never removed.`,
+The servers record when each check becomes critical. A check is ignored if it
+became critical before the servers started recording these times.`,
 		Example: `ctl catalog prune -critical-for=1h -dry-run
 ctl catalog prune -critical-for=72h -yes`,
 		Args: cli.NoArguments,

@@ -46,7 +46,8 @@ func NewCommand(f *cli.Factory) *cobra.Command {
 
 Servers keep up to 24 hours of history in memory. For checks that change very
 often, the oldest changes are dropped first. If the history does not go back as
-far as you requested, the last line of the output shows when it starts.
+far as you requested, the last line of the output shows when the history
+starts.
 
 Exit code 13 means that the node or service was not found in the catalog or in
 the history.`,

@@ -71,12 +71,14 @@ use. The probe verifies that:
 Maintenance mode does not count as a failure. Use --cluster to ignore the health
 of services that you do not list with --service.
 
-A missing server causes a warning until it returns. The expected number of
-servers is min_quorum. If min_quorum is 0, it is the highest voter count so far
-or bootstrap_expect, whichever is greater. To expect fewer servers, run
-"ctl operator autopilot set-config -min-quorum N". To check only the failure
-tolerance, use --tolerance. When you probe another datacenter through a client
-agent, only min_quorum is taken into account.
+A missing server causes a warning until it returns. To check only the failure
+tolerance instead, use --tolerance.
+
+The autopilot setting min_quorum defines how many servers are expected. If
+min_quorum is 0, the probe expects as many voters as the cluster has ever had,
+and at least bootstrap_expect. This fallback does not apply when you probe
+another datacenter through a client agent. To expect fewer servers, run "ctl
+operator autopilot set-config -min-quorum N".
 
 Output formats are text, nagios (plugin output with performance data),
 prometheus (for the node exporter's textfile collector) and json.
@@ -88,9 +90,9 @@ Exit codes follow the Nagios plugin convention:
   3  unknown: the agent is unreachable, a flag is invalid, or the data is
      filtered by ACLs, stale or out of sync
 
-A complete result requires operator:read, plus node:read and service:read on all
-nodes and services. A critical failure that the token can see is always reported
-as critical.`,
+A complete result requires operator:read, plus node:read and service:read on
+all nodes and services. With fewer permissions, any critical failure that the
+token can see is still reported as critical.`,
 		Example: `ctl check
 ctl check -format nagios -service web:2:1
 ctl check -format prometheus > cluster.prom`,
@@ -104,7 +106,7 @@ ctl check -format prometheus > cluster.prom`,
 	flags := cmd.Flags()
 	flags.StringVarP(&o.format, "format", "o", formatText, "output `FORMAT`: text, nagios, prometheus or json")
 	flags.StringArrayVar(&o.services, "service", nil, "check the passing instances of a service, as "+
-		"`NAME[:WARNING[:CRITICAL]]`; both thresholds are minimums and default to 1 (repeatable)")
+		"`NAME[:WARNING[:CRITICAL]]`; each threshold is a minimum instance count and defaults to 1 (repeatable)")
 	flags.BoolVar(&o.cluster, "cluster", false, "check only the cluster and the services listed with --service")
 	flags.IntVar(&o.tolerance, "tolerance", -1, "warn if the failure tolerance is below `N`; -1 warns if any server is missing")
 	flags.Uint64Var(&o.gapWarning, "gap-warning", defaultGapWarning, "warn if a server is this many Raft log `ENTRIES` behind the leader")

@@ -56,10 +56,10 @@ implements the v3 API is supported.
 With -bootstrap, the command prints the bootstrap configuration instead of
 running Envoy. The output contains the ACL token, so keep it secret.
 
-With -gateway -register, the gateway is first registered with the agent. It
-stays registered after Envoy exits, unless you set -deregister-after-critical.
-Ingress and API gateways listen on the ports in their config entry and use
--address only for readiness checks.`,
+With -gateway -register, the gateway is first registered with the agent. The
+gateway stays registered after Envoy exits, unless you set
+-deregister-after-critical. Ingress and API gateways listen on the ports in
+their config entry and use -address only for readiness checks.`,
 		Example: `ctl connect envoy -sidecar-for web
 ctl connect envoy -sidecar-for web -- --log-level debug
 ctl connect envoy -gateway=mesh -register -address 10.0.0.7:8443

@@ -39,13 +39,14 @@ func newGRPCCommand(f *cli.Factory) *cobra.Command {
 		Short: "Connect gRPC applications to the mesh without a proxy",
 		Long: `Connect gRPC applications to the service mesh without a sidecar proxy. The
 applications dial upstreams as xds:///SERVICE and accept inbound requests,
-secured by mTLS and intentions. NAME is the service they belong to. Start them
-with the GRPC_XDS_BOOTSTRAP environment variable that this command prints.
+secured by mTLS and intentions. NAME is the service that the applications
+belong to. Start each application with the GRPC_XDS_BOOTSTRAP environment
+variable that this command prints.
 
-The command runs until interrupted. It renews the applications' certificates and
-sends them updates to service instances, intentions and config entries. If it
-stops, running applications use their last known configuration until their
-certificate expires.`,
+The command runs until interrupted. It renews the applications' certificates
+and sends them updates to service instances, intentions and config entries. If
+the command stops, the applications keep their last known configuration and
+work until their certificates expire.`,
 		Example: `ctl connect grpc web
 ctl connect grpc -dir /run/web web`,
 		RunE: func(cmd *cobra.Command, args []string) error {

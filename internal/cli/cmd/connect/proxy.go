@@ -47,9 +47,10 @@ func newProxyCommand(f *cli.Factory) *cobra.Command {
 		Use:   "proxy [options]",
 		Short: "Run the built-in sidecar proxy or gateway",
 		Long: `Run the built-in proxy, which connects a service to the mesh over mTLS, until
-interrupted. The proxy is configured by its service registration, and picks up
-changes to the registration, intentions, certificates and upstream instances. If
-the agent is unreachable, it keeps running with its last known configuration.
+interrupted. The proxy reads its configuration from its service registration,
+and picks up changes to the registration, intentions, certificates and upstream
+instances. If the agent is unreachable, the proxy keeps running with its last
+known configuration.
 
 With -gateway or -proxy-id, the proxy can also run as a mesh gateway, a
 terminating gateway or a TCP ingress gateway. For HTTP ingress, use "ctl connect

@@ -27,9 +27,10 @@ ctl context use prod
 ctl members -context staging`,
 		newAddCommand(f), newImportCommand(f), newListCommand(f), newPreviousCommand(f), newRemoveCommand(f), newRenameCommand(f), newShowCommand(f), newUseCommand(f), newValidateCommand(f))
 	cmd.Long = `A context is a named set of connection settings for a cluster: agent addresses,
-token source, TLS files, and whether the cluster is read-only or protected.
-Commands use the context specified by --context, then CTL_CONTEXT, and otherwise
-the current context, which you set with "ctl context use".
+token source, TLS files, and whether the cluster is read-only or protected. To
+select a context, use --context or CTL_CONTEXT; the flag takes precedence. If
+neither is set, commands use the current context, which you set with "ctl
+context use".
 
 Flags and environment variables override individual context settings. If they
 set a different address (--http-addr, CTL_HTTP_ADDR), the entire context is
@@ -227,9 +228,10 @@ func newAddCommand(f *cli.Factory) *cobra.Command {
 		Use:   "add [options] NAME",
 		Short: "Create a context",
 		Long: `Create a context. If you specify multiple addresses, ctl tries the next one
-whenever an agent is unreachable. Supply the token from a file or from a command
-such as a password manager. --token is only accepted together with
---store-token, because it is stored unencrypted in the contexts file.`,
+whenever an agent is unreachable. Supply the token from a file or from a
+command such as a password manager. A token passed with --token is stored
+unencrypted in the contexts file, so you must also pass --store-token to
+confirm.`,
 		Example: `ctl context add local
 ctl context add prod -http-addr 10.0.0.1:8500 -http-addr 10.0.0.2:8500
 ctl context add live -http-addr https://10.0.0.1:8501 -protected -tint red
@@ -250,7 +252,7 @@ ctl context add audit -readonly -token-command "pass show ctl/audit"`,
 	flags.StringVar(&c.TLSServerName, "tls-server-name", "", "server `NAME` to verify in agent certificates")
 	flags.BoolVar(&c.SkipVerify, "skip-verify", false, "skip verification of agent certificates")
 	flags.BoolVar(&c.ReadOnly, "readonly", false, "reject all commands that change the cluster")
-	flags.BoolVar(&c.Protected, "protected", false, "require the context name, typed or as --yes=NAME, to confirm every change")
+	flags.BoolVar(&c.Protected, "protected", false, "require confirmation for every change, by typing the context name or passing --yes=NAME")
 	flags.StringVar(&c.Color, "tint", "", "highlight `COLOR` for the context: "+strings.Join(contextfile.Colors(), ", "))
 	flags.BoolVar(&o.replace, "replace", false, "replace an existing context with the same name")
 	flags.BoolVar(&o.use, "use", false, "set it as the current context")

@@ -92,9 +92,9 @@ func newCommand(f *cli.Factory, o *options) *cobra.Command {
 profiles for --duration and save them to an archive. Press Ctrl-C to stop early
 and keep the data captured so far.
 
-Secrets are removed from the archive, and scrubbed.json lists where they were
-found. index.json lists anything that could not be captured. The archive still
-contains names and addresses, so review it before you share it.`,
+Secrets are removed from the archive. The file scrubbed.json lists where they
+were found, and index.json lists anything that could not be captured. The
+archive still contains names and addresses, so review it before you share it.`,
 		Example: `ctl debug
 ctl debug -duration 1m -interval 10s -output slow-agent
 ctl debug -capture metrics,logs -archive=false`,
@@ -111,7 +111,7 @@ ctl debug -capture metrics,logs -archive=false`,
 	flags.DurationVar(&o.duration, "duration", 5*time.Minute, "`DURATION` of the capture, at least 10s")
 	flags.DurationVar(&o.interval, "interval", 30*time.Second, "`DURATION` between metrics and profile captures, at least 5s")
 	flags.DurationVar(&o.since, "since", 0, "`DURATION` of earlier logs to include; agents do not retain past logs, so this "+
-		"only adds a note to index.json")
+		"flag has no effect other than a note in index.json")
 	flags.StringVar(&o.output, "output", "", "`PATH` of the archive, without the .tar.gz extension (default consul-debug-TIME)")
 	flags.BoolVar(&o.archive, "archive", true, "create a compressed archive; if false, write a directory instead")
 	flags.StringVar(&o.maxSize, "max-size", "512MiB", "stop the capture when it reaches this uncompressed `SIZE`")

@@ -40,8 +40,8 @@ func checkBlockedRegistrations(c *clusterState) []finding {
 					Check:    "sync",
 					Subject:  v.nodeName() + "/" + cmp.Or(b.ServiceID, b.CheckID),
 					Summary:  fmt.Sprintf("The agent on %s cannot update %s in the catalog.", v.nodeName(), what),
-					Fix: "Register it again with a valid token that has write permission on it, or deregister it. The agent " +
-						"token requires node:write to deregister it and to report its failures.",
+					Fix: "Register it again with a valid token that has write permission, or deregister it. The agent token " +
+						"requires node:write to deregister services and checks and to report their failures.",
 				})
 			}
 			f := &list[index[what]]

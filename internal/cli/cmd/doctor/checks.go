@@ -117,8 +117,8 @@ func (c *clusterState) diagnoseNoLeader(evidence []string) finding {
 		if expect != "" {
 			f.Evidence = append(f.Evidence, "bootstrap_expect is "+expect)
 		}
-		f.Fix = "To join an existing cluster, make sure retry_join on these servers lists at least one of its servers. To " +
-			"form a new cluster, start as many servers as bootstrap_expect specifies, all with the same " +
+		f.Fix = "To join an existing cluster, make sure retry_join on these servers lists at least one server in that " +
+			"cluster. To form a new cluster, start as many servers as bootstrap_expect specifies, all with the same " +
 			"bootstrap_expect, gossip encryption key and retry_join. Run `ctl monitor` on a server to see what it is waiting for."
 		return f
 	}
@@ -242,7 +242,7 @@ func checkStaleRaftPeers(c *clusterState) []finding {
 			continue
 		}
 		fix := "If the server is running, it is unable to join; check its gossip encryption key and the gossip port (8301). " +
-			"If it is permanently lost"
+			"If the server is permanently lost"
 		if c.hasLeader() {
 			fix += ", remove it with " + removeRaftPeerAdvice(s.ID)
 		} else {

@@ -252,10 +252,10 @@ func (c *clusterState) describeBrokenLink(state linkState, from, to string) (sum
 		return fmt.Sprintf("Gossip from %s reaches %s over UDP, but not over TCP.", from, to),
 			fmt.Sprintf("Open the gossip port (8301 by default) for TCP from %s to %s. Agents need TCP to join and sync their state reliably.", from, to)
 	default:
-		return fmt.Sprintf("%s gets no gossip response from %s, which is marked as alive. Either that agent has just stopped, "+
-				"or only other agents can reach it.", from, to),
+		return fmt.Sprintf("%s gets no gossip response from %s, which is marked as alive. Either the target has just stopped, "+
+				"or it is reachable only from other agents.", from, to),
 			fmt.Sprintf("Check whether the agent is still running (`systemctl status ctl` on %s), and start it if it is not. "+
-				"If it is running, add it with -addr to find out which direction is blocked. "+open+"in both directions between the two agents.", to)
+				"If it is running, run doctor again with its address in -addr to find out which direction is blocked. "+open+"in both directions between the two agents.", to)
 	}
 }
 

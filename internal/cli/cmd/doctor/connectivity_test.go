@@ -77,7 +77,7 @@ func TestLinkStates(t *testing.T) {
 		},
 		{
 			"s2 is silent and was not asked", probeJSON("s2", noResponse, noResponse, "60"), "",
-			"critical gossip/s1", "that agent has just stopped, or only other agents can reach it", "Check whether the agent is still running",
+			"critical gossip/s1", "the target has just stopped, or it is reachable only from other agents", "Check whether the agent is still running",
 		},
 		{
 			"s2 was not asked, and is heard", probeJSON("s2", noResponse, noResponse, "0"), "",
@@ -89,7 +89,7 @@ func TestLinkStates(t *testing.T) {
 		},
 		{
 			"s2 was never heard and is refused, which may be a firewall", probeJSON("s2", noResponse, "connect: connection refused", "null"), "",
-			"critical gossip/s1", "that agent has just stopped, or only other agents can reach it", "Check whether the agent is still running",
+			"critical gossip/s1", "the target has just stopped, or it is reachable only from other agents", "Check whether the agent is still running",
 		},
 		{
 			"a failed member that was not asked", strings.Replace(probeJSON("s2", noResponse, noResponse, "60"), `"Status":1`, `"Status":4`, 1), "",

@@ -41,10 +41,10 @@ func NewCommand(f *cli.Factory) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "doctor [options]",
 		Short: "Diagnose configuration and state, and suggest fixes",
-		Long: `Diagnose the configuration and state of the cluster and its agents. Each problem
-is reported with the evidence for it and a suggested fix. The command is safe to
-run: each agent only pings other members and writes one small temporary file to
-measure its disk.
+		Long: `Diagnose the configuration and state of the cluster and its agents. Each
+problem is reported with the evidence for it and a suggested fix. The command
+is safe to run: each agent only pings other members and writes one small
+temporary file to measure disk latency.
 
 By default, doctor queries the configured agent, or every address in the current
 context. Use -addr to add agents, or -all to query every member (up to 256,
@@ -53,8 +53,9 @@ most checks. However, disks, clocks and open ports are checked only on the
 queried agents, and doctor must query both ends of a blocked gossip connection
 to tell which direction is blocked.
 
-Your token is sent only to addresses that you specify. Members discovered by
--all instead receive a credential that is valid for one request to one node.
+Your token is sent only to addresses that you specify. To query members
+discovered by -all, doctor uses a separate credential that is valid for one
+request to one node.
 
 The checks cover:
   servers      leader, quorum, missing or unhealthy servers, stale Raft peers,

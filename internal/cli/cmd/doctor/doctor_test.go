@@ -206,7 +206,7 @@ func TestEveryFinding(t *testing.T) {
 		{
 			"another cluster that is not connected, to which this one connects",
 			responses{"GET /v1/peerings": {Body: `[{"Name":"up","State":"ACTIVE"},{"Name":"west","State":"FAILING","PeerServerAddresses":["10.2.0.1:8503"],"StreamStatus":{"ImportedServices":["web"]}}]`}},
-			"warning peering/west", "the last known state of its imported services (1) is still being used", "This cluster's servers connect to 10.2.0.1:8503",
+			"warning peering/west", "services imported from this peer (1) are served from their last known state", "This cluster's servers connect to 10.2.0.1:8503",
 		},
 		{
 			"another cluster that is not connected, and connects to this one",

@@ -80,7 +80,7 @@ func checkCertificateExpiry(c *clusterState) []finding {
 				"leader. Run `ctl monitor` to see the errors."
 		}
 		if left < soon {
-			list = append(list, certExpiryFinding(left, urgent, v.nodeName(), "The TLS certificate on "+v.nodeName(), v.nameAndAddress()+" reports this in the agent.tls.cert.expiry metric", fix))
+			list = append(list, certExpiryFinding(left, urgent, v.nodeName(), "The TLS certificate on "+v.nodeName(), v.nameAndAddress()+" reports the expiry time in the agent.tls.cert.expiry metric", fix))
 		}
 	}
 	return append(list, checkConnectCA(c)...)
@@ -181,7 +181,7 @@ func diskFindings(node, reporter string, isServer bool, d *api.DataDirInfo) []fi
 		list = append(list, finding{
 			warning, "disk", node, fmt.Sprintf("The disk on %s is slow.", node),
 			[]string{fmt.Sprintf("%s took %.0f ms to write and fsync 4 KiB in %s", reporter, 1000**d.FsyncSeconds, d.Path)},
-			"Server disk latency slows down every write to the cluster. Put data_dir on a dedicated SSD, and check for other " +
+			"A slow disk on a server delays every write to the cluster. Put data_dir on a dedicated SSD, and check for other " +
 				"processes that write to this disk.",
 		})
 	}

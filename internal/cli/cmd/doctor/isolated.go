@@ -56,8 +56,8 @@ func checkFailedJoins(c *clusterState) []finding {
 				"and restart it. No change is needed on the other agents. See docs/how-to/add-and-remove-servers.md.", o.nodeName())
 		case api.RejectedNameReserved:
 			f.Summary = o.nodeName() + " cannot join yet because another agent with the same name failed recently and may come back."
-			f.Fix = "Wait for the name to be released, 30 seconds after the other agent failed. If both agents should be " +
-				"running, give this agent a different node_name and restart it."
+			f.Fix = "Wait for the name to be released. This happens 30 seconds after the other agent fails. If both agents " +
+				"should be running, give this agent a different node_name and restart it."
 		default:
 			f.Summary = o.nodeName() + " has not joined a cluster because none of its retry_join addresses respond."
 			f.Fix = "Make sure retry_join lists the addresses of running servers. To join without a restart, run `ctl join " +

@@ -188,7 +188,8 @@ func (l *localHost) checkPortsAvailable(localAgent *agentView, c *clusterState) 
 		case err == nil, errors.Is(err, syscall.EADDRINUSE) && localAgent != nil:
 			continue
 		case errors.Is(err, syscall.EADDRINUSE) && apiRejected:
-			l.unchecked = append(l.unchecked, at+" is in use, possibly by this agent, which rejected the request to identify itself")
+			l.unchecked = append(l.unchecked, at+" is in use, possibly by this agent (could not confirm: the agent's HTTP API "+
+				"rejected the request)")
 			continue
 		case errors.Is(err, syscall.EADDRINUSE):
 			f.Summary = fmt.Sprintf("Port %s is in use by another process.", at)

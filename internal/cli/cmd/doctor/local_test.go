@@ -153,7 +153,7 @@ func TestPortsHeldByUnidentifiedAgent(t *testing.T) {
 	l := loadLocalConfig([]string{p.dir})
 	c := &clusterState{views: []*agentView{{address: l.httpAPIAddresses()[0], err: queryAgentError(t, agent.URL)}}}
 	l.checkPortsAndDisk(c)
-	if len(l.findings) > 0 || len(l.unchecked) != 1 || !strings.Contains(l.unchecked[0], "rejected the request to identify itself") {
+	if len(l.findings) > 0 || len(l.unchecked) != 1 || !strings.Contains(l.unchecked[0], "the agent's HTTP API rejected the request") {
 		t.Errorf("found %+v, not checked %q", l.findings, l.unchecked)
 	}
 }

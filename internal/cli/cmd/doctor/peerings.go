@@ -33,7 +33,7 @@ func checkPeerings(c *clusterState) []finding {
 		case api.PeeringStateFailing:
 			f.Severity, f.Summary = warning, fmt.Sprintf("The connection to peer cluster %s is down.", p.Name)
 			if n := len(p.StreamStatus.ImportedServices); n > 0 {
-				f.Evidence = append(f.Evidence, fmt.Sprintf("the last known state of its imported services (%d) is still being used", n))
+				f.Evidence = append(f.Evidence, fmt.Sprintf("services imported from this peer (%d) are served from their last known state", n))
 			}
 			f.Fix = "The peer's servers connect to ports.grpc_tls on this cluster's servers. Check that both clusters are " +
 				"running and that the port is open."

@@ -45,12 +45,14 @@ responds.
 
 Use "service NAME" to list the checks for all instances of a service and the
 nodes they run on. Use "node NAME" to list the checks for a node and all of its
-services. Use -peer for a service imported from a cluster peer; each imported
-instance has a single check and no failure reason. "ctl health NAME" is short
-for "ctl health service NAME".
+services. "ctl health NAME" is short for "ctl health service NAME".
 
-The reason is the part of the check output that explains the failure. In a
-terminal, it is truncated to fit the window. Use -o wide to see the full output.
+Use -peer for a service imported from a cluster peer. Each imported instance
+has a single check and no failure reason.
+
+Each failing check is shown with a reason, which is taken from the check
+output. In a terminal, the reason is truncated to fit the window. Use -o wide
+to see the full output.
 
 With --watch, check changes appear immediately, and leader and member changes
 appear within 2 seconds.

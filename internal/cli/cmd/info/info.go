@@ -25,8 +25,8 @@ func NewCommand(f *cli.Factory) *cobra.Command {
 		Short: "Show the agent's version, role and statistics",
 		Long: `Show the agent's version, role and leader, along with Raft and gossip statistics.
 
-The "acl" field is enabled, disabled or permissive. It is permissive after
-"ctl acl init" until you run "ctl acl enforce".`,
+The "acl" field is enabled, disabled or permissive. ACLs are permissive from
+the time you run "ctl acl init" until you run "ctl acl enforce".`,
 		Example: `ctl info
 ctl info -format json`,
 		Args: cli.NoArguments,

@@ -369,7 +369,7 @@ stdin. Intentions in files can include L7 permissions for HTTP requests.`,
 	flags.BoolVar(&c.replace, "replace", false, "replace an existing intention")
 	flags.BoolVar(&c.files, "file", false, "read the intentions from files")
 	flags.StringVar(&c.description, "description", "", "`DESCRIPTION` of the intention")
-	flags.StringToStringVar(&c.meta, "meta", nil, "metadata as `KEY=VALUE`; an intention with metadata is assigned an ID; can be repeated")
+	flags.StringToStringVar(&c.meta, "meta", nil, "metadata as `KEY=VALUE` (repeatable); adding metadata also gives the intention an ID")
 	c.conn = f.ConnectServer(cmd)
 	cmd.ValidArgsFunction = c.conn.Complete(agentconn.ServiceNames, 2)
 	cmd.RunE = c.runCreate

@@ -42,9 +42,10 @@ func newLsCommand(f *cli.Factory) *cobra.Command {
 		Use:        "ls [options] [PATH]",
 		SuggestFor: []string{"list"},
 		Short:      "List one level of keys",
-		Long: `List the keys directly under PATH, like files in a directory. Names that contain
-further keys end with a slash. Use -l to add the key count, size and highest
-index for each name; this reads all values. Use -o name to print full key names.`,
+		Long: `List the keys directly under PATH, like files in a directory. Prefixes that
+have keys under them end with a slash. Use -l to show the key count, size and
+highest index for each entry; this requires reading all values. Use -o name to
+print full key names.`,
 		Example: `ctl kv ls
 ctl kv ls config
 ctl kv ls -l config`,

@@ -37,11 +37,12 @@ func newDiffCommand(f *cli.Factory) *cobra.Command {
 Use --against-context to compare with another cluster, or --against-datacenter
 to compare with another datacenter. In both cases, OTHER defaults to PREFIX.
 
-The output lists keys that exist only on the first side (-), exist only on the
-second side (+), or differ (~). Values are hidden because they may contain
+Keys are marked "-" if they exist only under PREFIX, "+" if they exist only
+under OTHER, and "~" if they differ. Values are hidden because they may contain
 secrets; use --values to see a line-by-line diff.
 
-Exit codes: 0 if there are no differences, 1 if there are, 2 or higher on error.`,
+The exit code is 0 if the keys are identical, 1 if they differ, and 2 or higher
+on error.`,
 		Example: `ctl kv diff config/ backup/
 ctl kv diff -values config/ backup/
 ctl kv diff -against-context staging config/

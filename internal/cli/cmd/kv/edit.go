@@ -33,10 +33,10 @@ func newEditCommand(f *cli.Factory) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "edit [options] KEY",
 		Short: "Edit a value in your editor",
-		Long: `Open a key's value in $VISUAL, $EDITOR or vi, and save the result unless the key
-was modified in the meantime. The key is created if it does not exist, and its
-flags are preserved. If the editor adds a trailing newline that the value did
-not have, it is removed.
+		Long: `Open a key's value in $VISUAL, $EDITOR or vi, and save the result unless the
+key was modified in the meantime. The key is created if it does not exist, and
+its flags are preserved. A trailing newline added by the editor is removed if
+the original value did not have one.
 
 If the key was modified concurrently (exit code 14) or the write fails, nothing
 is written and both values are shown. Your edits are saved in a file that only

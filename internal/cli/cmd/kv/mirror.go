@@ -36,8 +36,8 @@ func newMirrorCommand(f *cli.Factory) *cobra.Command {
 server configuration) and their replication lag.
 
 With -from, run a mirror until interrupted. The mirror copies the keys under
-PREFIX from another datacenter to this one, then replicates every change. If you
-specify TARGET, it replaces PREFIX in the replicated key names.
+PREFIX from another datacenter to this one, then replicates every change. To
+store the replicated keys under a different prefix, specify TARGET.
 
 The mirror owns every key under TARGET and deletes any that do not exist in the
 source datacenter. Other keys are never changed. You can rerun the command at

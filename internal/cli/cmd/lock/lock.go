@@ -55,11 +55,15 @@ semaphore. Signals are forwarded to the child process, which runs with
 CONSUL_LOCK_HELD=true in its environment.
 
 The child process and its descendants are terminated before anyone else can
-acquire the lock. If the session cannot be renewed, they receive SIGTERM 10s
-after the last successful renewal was sent, and SIGKILL 4s later. If the lock is
-lost or the child process exits, they receive SIGTERM immediately and SIGKILL
-within 5s. They are also killed if ctl itself is killed. Descendants that leave
-the child's process group are only tracked on Linux.`,
+acquire the lock.
+
+  - If the session cannot be renewed, these processes receive SIGTERM 10s
+    after the last successful renewal was sent, and SIGKILL 4s later.
+  - If the lock is lost or the child process exits, any remaining processes
+    receive SIGTERM immediately and SIGKILL within 5s.
+  - If ctl itself is killed, the processes are also killed.
+
+Descendants that leave the child's process group are only tracked on Linux.`,
 		Example: `ctl lock deploy ./deploy.sh
 ctl lock -try 10s backup ./backup.sh      # give up after 10 s
 ctl lock -n 3 workers ./work.sh           # at most 3 at the same time`,

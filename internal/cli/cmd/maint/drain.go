@@ -50,8 +50,9 @@ request. Otherwise, the command connects directly to the node's HTTP API, using
 the node's address and the queried agent's port. Use -addr to specify a
 different address.
 
-If no agent is running on the node, -undo removes the maintenance check from the
-catalog, and the agent leaves maintenance mode when it restarts.
+Use -undo to end maintenance mode. If no agent is running on the node, -undo
+removes the maintenance check from the catalog, and the agent leaves
+maintenance mode when it restarts.
 
 Exit codes:
   10  the node's agent is unreachable

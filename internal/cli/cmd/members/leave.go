@@ -56,9 +56,10 @@ func NewForceLeaveCommand(f *cli.Factory) *cobra.Command {
 		Short: "Mark a failed member as left",
 		Long: `Mark a failed member as left, so that the cluster stops trying to reach it and
 deletes its registrations. The command prints nothing on success. If the member
-is alive, it is not removed and the exit code is 1. A member that has only just
-stopped still appears alive; it is marked as left as soon as the other members
-detect the failure.`,
+is alive, it is not removed and the exit code is 1.
+
+A member that has just stopped can still appear to be alive. In that case, it
+is marked as left as soon as the other members detect the failure.`,
 		Example: `ctl force-leave server03
 ctl force-leave server03 -prune`,
 		RunE: func(cmd *cobra.Command, args []string) error {

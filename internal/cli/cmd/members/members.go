@@ -40,9 +40,9 @@ func NewCommand(f *cli.Factory) *cobra.Command {
 		Use:        "members [options]",
 		SuggestFor: []string{"nodes", "node"},
 		Short:      "List cluster members",
-		Long: `List the cluster members that the agent knows through gossip, with their name,
-address, status (alive, leaving, left or failed), role and version. Servers are
-listed first. Exits with code 2 if no members match.`,
+		Long: `List the cluster members in the agent's gossip pool, with their name, address,
+status (alive, leaving, left or failed), role and version. Servers are listed
+first. Exits with code 2 if no members match.`,
 		Example: `ctl members
 ctl members -status 'alive|failed'
 ctl members -detailed

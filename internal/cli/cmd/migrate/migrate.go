@@ -43,12 +43,12 @@ contents are skipped and listed.
 
 With -watch, the command keeps replicating changes from the old cluster until
 interrupted. It also mirrors each cluster's services into the other, so that
-clients can discover all instances while you move agents one at a time. When you
-are done, run it with -finish to remove the mirrored services.
+clients can discover all instances while you move agents one at a time. When
+you are done, run the command with -finish to remove the mirrored services.
 
 You need a management token for each cluster. Locks, sessions, service mesh
-certificates and services registered by agents are not copied; their owners
-re-create them.`,
+certificates and services registered by agents are not copied. The applications
+and agents that own them re-create them.`,
 		Example: `ctl migrate -from http://10.0.0.1:8500 -from-token-file old.token -dry-run
 ctl migrate -from http://10.0.0.1:8500 -from-token-file old.token -watch
 ctl migrate -from http://10.0.0.1:8500 -from-token-file old.token -finish

@@ -41,7 +41,7 @@ func NewLogsCommand(f *cli.Factory) *cobra.Command {
 		SuggestFor: []string{"log"},
 		Short:      "Stream logs from multiple agents",
 		Long: `Stream the agent logs of one or more nodes until you press Ctrl-C. Each line is
-prefixed with its node name. If an agent restarts, its stream resumes
+prefixed with the node name. If an agent restarts, its log stream resumes
 automatically. The command works even if the cluster has no leader.
 
 The queried agent relays the logs of nodes that have "remote_operations": true in

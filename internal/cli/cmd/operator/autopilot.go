@@ -196,9 +196,9 @@ func newAutopilotStateCommand(f *cli.Factory) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "state [options]",
 		Short: "Show server health and failure tolerance",
-		Long: "Show the health of each server as seen by the leader, and the cluster's failure\ntolerance. " +
-			"A server's version is unknown if the token lacks node:read for it, or\n" +
-			"if you query another datacenter through a client agent.",
+		Long: `Show the health of each server as seen by the leader, and the cluster's failure
+tolerance. A server's version is shown as unknown if the token lacks node:read
+for that server, or if you query another datacenter through a client agent.`,
 		Example: `ctl operator autopilot state
 ctl operator autopilot state -format json`,
 		Args: cli.NoArguments,

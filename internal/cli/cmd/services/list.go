@@ -44,9 +44,9 @@ health.
 Use -peer to list the services imported from a cluster peer. This requires the
 peering = "read" permission.
 
-Consul agents cannot return instance counts, so ctl sends them one request per
-service, repeated every second with --watch. With -peer, this applies to all
-agents.`,
+With -peer, or when connected to a Consul agent, ctl must send one request per
+service to count the instances. With --watch, these requests are repeated every
+second.`,
 		Example: `ctl services list
 ctl services list -failing
 ctl services list -peer west

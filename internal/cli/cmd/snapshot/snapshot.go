@@ -207,10 +207,10 @@ func newRestoreCommand(f *cli.Factory) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "restore [options] FILE",
 		Short: "Restore the cluster state from a snapshot",
-		Long: `Restore the state of all servers from a snapshot created by "ctl snapshot save".
-The snapshot is verified before anything changes. All data written since the
-snapshot was taken is lost, except for services and health checks, which their
-agents register again. The set of servers in the cluster does not change.
+		Long: `Restore the state of all servers from a snapshot created by "ctl snapshot
+save". The snapshot is verified before anything changes. All data written since
+the snapshot was taken is lost, but agents register their services and health
+checks again. The set of servers in the cluster does not change.
 
 FILE can be a pipe, or - for stdin. In these cases the snapshot is first copied
 to a temporary file.`,

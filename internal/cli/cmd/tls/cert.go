@@ -43,8 +43,8 @@ func newCertCreateCommand(f *cli.Factory) *cobra.Command {
 			"exactly one of -server, -client or -cli.\n\n" +
 			"A server certificate contains the name server.DATACENTER.DOMAIN, which agents\n" +
 			"with verify_server_hostname use to identify servers. Install it only on servers.\n\n" +
-			"Use -node to add the node name to the certificate. Client agents need this to\n" +
-			"prove their identity to the servers, which remote_operations requires.",
+			"Use -node to add the node name to the certificate. This lets a client agent\n" +
+			"prove its identity to the servers, and is required for remote_operations.",
 		Example: `ctl tls cert create -server -dc dc1
 ctl tls cert create -client -node web1 -additional-ipaddress 10.0.0.7
 ctl tls cert create -cli`,

@@ -54,8 +54,8 @@ names, validity period, key and the cluster roles they are valid for. With
 code is 1 if a certificate has expired, is not yet valid or was issued by a
 different CA.
 
-If a file contains a private key, the command only checks that it matches the
-certificate in that file.`,
+If a file contains a private key, the key is not shown. The command checks that
+the key matches the certificate in the same file.`,
 		Example: `ctl tls inspect dc1-server-consul-0.pem
 ctl tls inspect -ca-file consul-agent-ca.pem 10.0.0.1:8300 10.0.0.1:8501`,
 		RunE: func(cmd *cobra.Command, args []string) error { return o.runInspect(cmd, args) },

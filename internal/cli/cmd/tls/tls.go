@@ -48,10 +48,10 @@ func newCACreateCommand(f *cli.Factory) *cobra.Command {
 		Use:   "create [options]",
 		Short: "Create a CA in the current directory",
 		Long: `Create a certificate authority (CA) for a cluster's agents. The command writes
-two files to the current directory: the CA certificate, DOMAIN-agent-ca.pem, and
-its private key, DOMAIN-agent-ca-key.pem. Every agent needs the certificate, but
-none needs the key. The key can sign certificates for new servers, so do not
-store it on cluster hosts.`,
+two files to the current directory: the CA certificate, DOMAIN-agent-ca.pem,
+and its private key, DOMAIN-agent-ca-key.pem. Agents need only the certificate,
+not the key. The key can sign certificates for new servers, so do not store it
+on cluster hosts.`,
 		Example: `ctl tls ca create
 ctl tls ca create -domain example -days 3650 -name-constraint`,
 		Args: cli.NoArguments,
@@ -62,7 +62,7 @@ ctl tls ca create -domain example -days 3650 -name-constraint`,
 	fl.StringVar(&o.domain, "domain", "consul", "cluster `DOMAIN`, as configured on the agents")
 	fl.StringVar(&o.commonName, "common-name", "", "common `NAME` of the CA (default: Consul Agent CA followed by the serial number)")
 	fl.StringVar(&o.cluster, "cluster-id", "", "cluster `ID` to embed in the certificate as a SPIFFE URI")
-	fl.BoolVar(&o.constrain, "name-constraint", false, "restrict the CA to signing localhost and names in the cluster domain")
+	fl.BoolVar(&o.constrain, "name-constraint", false, "allow the CA to sign certificates only for localhost and the cluster domain")
 	fl.StringArrayVar(&o.constraints, "additional-name-constraint", nil, "with -name-constraint: additional `DOMAIN` the CA can sign "+
 		"for; can be repeated")
 	o.change = f.FileChange(cmd)

@@ -63,10 +63,16 @@ func newWaitCommand(f *cli.Factory, pollInterval, retryDelay time.Duration) *cob
   kv KEY=VALUE                the key has this value (split at the first "=");
                               you can omit "kv" in this form
 
-Quote conditions that contain ">" so that the shell does not interpret it. The
-command keeps waiting if the agent is unreachable or the cluster has no leader.
-Exit codes: 0 condition met, 15 timeout, 12 permission denied, 1 invalid
-condition.`,
+If a condition contains ">", put it in quotes to prevent shell redirection.
+
+The command keeps waiting if the agent is unreachable or the cluster has no
+leader.
+
+Exit codes:
+  0   the condition was met
+  1   the condition is invalid
+  12  permission was denied
+  15  the timeout expired`,
 		Example: `ctl wait leader
 ctl wait -timeout 10m "members>=3"
 ctl wait service/web "passing>=2"

@@ -42,22 +42,25 @@ func NewCommand(f *cli.Factory) *cobra.Command {
 		Short: "Explain a failed service lookup or mesh connection",
 		Long: `Explain why a service lookup or a service mesh connection fails.
 
-With one service, show whether each instance is returned by DNS and by the
-health API with ?passing. For each excluded instance, show the reason: a failing
-check and its output, service or node maintenance, a failed node, a missing tag,
-or a DNS token that is not allowed to read the instance. Failing sidecar proxies
-are also listed. If the service is not in this datacenter, show where it is.
+With one service, the command shows whether each instance is returned by DNS
+and by the health API with ?passing. For each excluded instance, it shows the
+reason: a failing check and its output, service or node maintenance, a failed
+node, a missing tag, or a DNS token that is not allowed to read the instance.
+Failing sidecar proxies are also listed. If the service is not in this
+datacenter, the output shows where it is registered.
 
 DNS excludes instances with a critical check. If dns_config.only_passing is set
-on the agent, it also excludes instances with a warning. ?passing always
-excludes both. The time of a change is shown if it falls within the servers'
-history, which Consul agents do not keep.
+on the agent, it also excludes instances with a warning. Queries with ?passing
+always exclude both.
 
-With two services, show whether the first can connect to the second through the
-service mesh. This covers the source proxy, its upstream, the matching
-intention, any gateways on the path, and the destination instances. The source
-can also be an ingress or API gateway. Each failed step includes a command to
-fix or investigate it.
+The output shows when a status changed if the change is still in the servers'
+history. Consul servers do not keep this history.
+
+With two services, the command shows whether the first can connect to the
+second through the service mesh. This covers the source proxy, its upstream,
+the matching intention, any gateways on the path, and the destination
+instances. The source can also be an ingress or API gateway. Each failed step
+includes a command to fix or investigate it.
 
 Exit codes:
    0  DNS returns at least one instance, or the connection works
