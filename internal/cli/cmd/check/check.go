@@ -84,6 +84,7 @@ Output formats are text, nagios (plugin output with performance data),
 prometheus (for the node exporter's textfile collector) and json.
 
 Exit codes follow the Nagios plugin convention:
+
   0  OK
   1  warning
   2  critical

@@ -58,6 +58,7 @@ discovered by -all, doctor uses a separate credential that is valid for one
 request to one node.
 
 The checks cover:
+
   servers      leader, quorum, missing or unhealthy servers, stale Raft peers,
                scheduled snapshots
   members      failed members, gossip connectivity and encryption keys,
@@ -78,6 +79,7 @@ space. Unless you specify an agent, doctor queries the HTTP address in that
 configuration. The agent does not have to be running yet.
 
 Exit codes:
+
    0  no warnings or critical findings (notes do not count)
    3  unknown: no findings, but server or service data could not be read, or is
       filtered by ACLs, stale or out of sync

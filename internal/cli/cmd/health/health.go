@@ -58,6 +58,7 @@ With --watch, check changes appear immediately, and leader and member changes
 appear within 2 seconds.
 
 Exit codes:
+
    0  nothing is critical (warnings and maintenance mode do not count)
    3  unknown: nothing visible is critical, but the data is filtered by ACLs,
       stale or out of sync

@@ -55,9 +55,10 @@ removes the maintenance check from the catalog, and the agent leaves
 maintenance mode when it restarts.
 
 Exit codes:
+
   10  the node's agent is unreachable
   13  the node was not found
-  15  the node is in maintenance mode, but was still discoverable after -timeout`,
+  15  the node is in maintenance mode, but still discoverable after -timeout`,
 		Example: `ctl drain n2
 ctl drain -reason "new disk" --yes n2
 ctl drain --dry-run n2          # preview the effect

@@ -69,6 +69,7 @@ The command keeps waiting if the agent is unreachable or the cluster has no
 leader.
 
 Exit codes:
+
   0   the condition was met
   1   the condition is invalid
   12  permission was denied

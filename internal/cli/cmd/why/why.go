@@ -63,6 +63,7 @@ instances. The source can also be an ingress or API gateway. Each failed step
 includes a command to fix or investigate it.
 
 Exit codes:
+
    0  DNS returns at least one instance, or the connection works
    3  unknown: the data is filtered by ACLs, stale or out of sync
   13  the service is not in this datacenter
