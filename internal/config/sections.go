@@ -407,9 +407,9 @@ type ACL struct {
 	// How long a client agent caches token permissions. Lower values apply changes sooner; higher values reduce load on
 	// the servers.
 	TokenTTL time.Duration `key:"token_ttl" default:"30s" debug:"ACLResolverSettings.ACLTokenTTL"`
-	// Policies are cached together with their tokens, so if set, this value caps token_ttl.
+	// Upper limit on token_ttl, if set. Policies do not have a separate cache; they are cached with their tokens.
 	PolicyTTL time.Duration `key:"policy_ttl" default:"30s" debug:"ACLResolverSettings.ACLPolicyTTL"`
-	// Roles are cached together with their tokens, so if set, this value caps token_ttl.
+	// Upper limit on token_ttl, if set. Roles do not have a separate cache; they are cached with their tokens.
 	RoleTTL time.Duration `key:"role_ttl" default:"30s" debug:"ACLResolverSettings.ACLRoleTTL"`
 	// Require the list permission to list KV keys. If disabled, listings include the keys that the token can read.
 	EnableKeyListPolicy bool `key:"enable_key_list_policy" default:"false" debug:"ACLEnableKeyListPolicy"`
