@@ -67,7 +67,7 @@ var skippedExamples = map[string]string{
 	`ctl wait service/web "passing>=2"`:                                              "runs until there are two",
 	"ctl tls inspect -ca-file consul-agent-ca.pem 10.0.0.1:8300 10.0.0.1:8501":       "needs agents with TLS",
 	"ctl tls inspect -ca-file consul-agent-ca.pem 10.0.0.1:8300":                     "the same",
-	"ctl init -add -clients db=10.0.0.5 my-cluster":                                  "needs a cluster; TestIntegrationNewCluster has one",
+	"ctl init -add -clients db=10.0.0.5 my-cluster":                                  "needs a cluster; TestIntegrationRunbooks has one",
 	"ctl init -join INVITATION       # on the new host, as root":                     "the same",
 	"ctl init -renew my-cluster      # renew the certificates":                       "the same",
 	"ctl acl bootstrap":                                                              "the agent has a management token; the script acl/cluster has none",

@@ -30,8 +30,8 @@ import (
 //
 // A section starts from its chapter's setup, in a cluster with data. Afterwards every server must have all of the data.
 
-// pageAddresses holds the addresses of server01, server02 and so on in the pages. The last is client01's.
-var pageAddresses = []string{"192.168.17.161", "192.168.16.197", "192.168.17.221", "192.168.17.222", "192.168.17.223", "192.168.17.224"}
+// pageAddresses holds the addresses of server01, server02 and so on in the pages.
+var pageAddresses = []string{"192.168.17.161", "192.168.16.197", "192.168.17.221", "192.168.17.222", "192.168.17.223"}
 
 // chapter is a section with commands.
 type chapter struct {
@@ -66,48 +66,19 @@ var chapters = []chapter{
 	}, serverNames(1, 3, 4)},
 	{"replace-a-server.md", "Replace a running server", func(s *howToCluster) { s.startServers(3); s.installConfig(3, "server04") }, serverNames(1, 3, 4)},
 
-	{"disaster-recovery.md", "Keep a copy", func(s *howToCluster) { s.startServers(1) }, serverNames(1)},
-	{"disaster-recovery.md", "No cluster leader", func(s *howToCluster) {
-		s.startServers(3)
-		s.hostByName("server02").stop()
-		s.hostByName("server03").stop()
-	}, serverNames(1, 2, 3)},
-	{"disaster-recovery.md", "A majority lost for good", func(s *howToCluster) { s.startServers(3); s.loseDisk("server02"); s.loseDisk("server03") }, serverNames(1, 2, 3)},
-	{"disaster-recovery.md", "Recover with peers.json", func(s *howToCluster) {
-		s.startServers(3)
-		s.checkKeys(s.hosts[0])
-		s.loseDisk("server02")
-		s.loseDisk("server03")
-	}, serverNames(1, 2, 3)},
-	{"disaster-recovery.md", "A server that refuses to start, or stops", func(s *howToCluster) { s.startServers(3) }, serverNames(1, 2, 3)},
-	{"disaster-recovery.md", "A single server with a damaged log", func(s *howToCluster) { s.startServers(1); s.corruptLog("server01") }, serverNames(1)},
-
-	{"rolling-upgrades.md", "Servers", func(s *howToCluster) { s.startServers(3) }, serverNames(1, 2, 3)},
-	{"rolling-upgrades.md", "Clients", func(s *howToCluster) { s.startServers(3); s.startClient() }, serverNames(1, 2, 3)},
-	{"rolling-upgrades.md", "Check that all are upgraded", func(s *howToCluster) { s.startServers(3) }, serverNames(1, 2, 3)},
-
 	{"encrypt-gossip.md", "Enable encryption in a new cluster", func(s *howToCluster) { s.installConfig(3, serverNames(1, 2, 3)...); s.configureGossipKey(3) }, serverNames(1, 2, 3)},
 	{"encrypt-gossip.md", "Enable encryption in a running cluster", func(s *howToCluster) { s.startServers(3) }, serverNames(1, 2, 3)},
 	{"rotate-the-gossip-key.md", "", func(s *howToCluster) { s.configureGossipKey(3); s.startServers(3) }, serverNames(1, 2, 3)},
 }
 
-// skippedHowToCommands maps the pages' commands that the test does not run to the reason.
-var skippedHowToCommands = map[string]string{
-	"apt-get install ./ctl.deb": "the test has one version; scripts/upgrade.sh has an older one",
-}
-
 // failingHowToCommands maps commands that fail, as their page describes, to their exit codes.
 var failingHowToCommands = map[string]int{
-	"ctl join 192.168.17.161": 1,  // two clusters do not merge
-	"ctl doctor":              16, // a server is missing
+	"ctl join 192.168.17.161": 1, // two clusters do not merge
 }
 
 // mentionedOnlyCommands maps commands that a page mentions only for cases outside this test to the reason.
 var mentionedOnlyCommands = map[string]string{
-	"ctl init":                     "TestIntegrationNewCluster runs it",
-	"ctl monitor":                  "runs until it is stopped",
-	"ctl info":                     "the reader compares its numbers",
-	"ctl services list":            "for an agent whose registrations are damaged",
+	"ctl init":                     "TestIntegrationRunbooks runs it",
 	"ctl force-leave NAME":         "for a member that never returns; replace-a-server.md runs it",
 	"ctl operator raft list-peers": "for servers of two clusters",
 	"ctl keyring -list":            "Consul's form; the script cluster/keyring runs it",
@@ -119,7 +90,7 @@ var otherPages = map[string]string{
 	"README.md":                    "a list of the other pages",
 	"acls.md":                      "script acl/cluster",
 	"auto-encrypt.md":              "script tls/automatic",
-	"backup-and-restore.md":        "scripts data/commands and data/snapshots",
+	"backup-and-restore.md":        "TestIntegrationRunbooks",
 	"cloud-auto-join.md":           "script cluster/provider, package discover/provider",
 	"consul-compatibility.md":      "script cluster/commandline",
 	"configuration-entries.md":     "script connect/entries",
@@ -138,7 +109,7 @@ var otherPages = map[string]string{
 	"mesh-gateways.md":             "script datacenters/gateways",
 	"kv-replication.md":            "script datacenters/mirror",
 	"migrate-from-consul.md":       "package e2e/migrate",
-	"monitoring.md":                "scripts native/check and native/health",
+	"monitoring.md":                "TestIntegrationRunbooks",
 	"native-mtls.md":               "script connect/ca",
 	"patroni.md":                   "package compat/apps",
 	"cluster-peering.md":           "script datacenters/peering",
@@ -148,7 +119,10 @@ var otherPages = map[string]string{
 	"remove-a-service.md":          "script services/removed",
 	"rotate-certificates.md":       "TestCertificatesAreReplacedUnderWrites",
 	"rotate-the-ca.md":             "script connect/ca",
-	"secure-cluster.md":            "TestIntegrationNewCluster",
+	"disaster-recovery.md":         "TestIntegrationRunbooks",
+	"rolling-upgrades.md":          "TestIntegrationRunbooks",
+	"tokens.md":                    "TestIntegrationRunbooks",
+	"secure-cluster.md":            "TestIntegrationRunbooks",
 	"tls-cluster.md":               "script tls/cluster, TestTLSIsIntroducedUnderWrites",
 	"troubleshooting.md":           "package e2e/doctor, scripts native/health and connect",
 	"tune-http-limits.md":          "settings of one agent",
@@ -172,9 +146,6 @@ type howToCluster struct {
 	data   map[string]string // written keys and their values
 }
 
-// clientName is the name of the host with a client agent.
-const clientName = "client01"
-
 // howToHost simulates a host with ctl and its systemd unit.
 type howToHost struct {
 	*howToCluster
@@ -193,9 +164,6 @@ func newHowToCluster(t *testing.T, binDir string) *howToCluster {
 	}
 	for i, address := range at {
 		name := serverNames(i + 1)[0]
-		if i == len(at)-1 {
-			name = clientName
-		}
 		m := &howToHost{howToCluster: s, name: name, address: address, dir: t.TempDir()}
 		hostWords := append(slices.Clone(words), "/etc/ctl.d", filepath.Join(m.dir, "etc"), "/var/lib/ctl", filepath.Join(m.dir, "lib"))
 		m.replacer = strings.NewReplacer(hostWords...)
@@ -208,7 +176,7 @@ func newHowToCluster(t *testing.T, binDir string) *howToCluster {
 func (s *howToCluster) hostByName(name string) *howToHost {
 	i := slices.IndexFunc(s.hosts, func(m *howToHost) bool { return m.name == name })
 	if i < 0 {
-		s.Fatalf("the page names a machine %q, want one of server01 to server%02d, or %s", name, len(s.hosts)-1, clientName)
+		s.Fatalf("the page names a machine %q, want one of server01 to server%02d", name, len(s.hosts))
 	}
 	return s.hosts[i]
 }
@@ -274,15 +242,6 @@ func (s *howToCluster) startServers(n int) {
 	s.awaitPeers(s.hosts[0], s.hosts[:n])
 }
 
-func (s *howToCluster) startClient() {
-	s.installConfig(3, clientName)
-	m := s.hostByName(clientName)
-	m.writeConfig("server.json", map[string]any{
-		"server": false, "bind_addr": m.address, "node_name": m.name, "data_dir": filepath.Join(m.dir, "lib"), "retry_join": []string{s.hosts[0].address},
-	})
-	m.start()
-}
-
 // startStandaloneServer starts a server that joins no other server.
 func (s *howToCluster) startStandaloneServer(name string) {
 	s.installConfig(1, name)
@@ -329,26 +288,6 @@ func (s *howToCluster) awaitFailure(name string) {
 		}
 		return nil
 	})
-}
-
-// corruptLog saves a snapshot, stops the server, flips a bit in its Raft log, and checks that it fails to start.
-func (s *howToCluster) corruptLog(name string) {
-	m := s.hostByName(name)
-	m.runLine("ctl snapshot save backup.snap", 0)
-	m.stop()
-	logs, err := filepath.Glob(filepath.Join(m.dir, "lib/raft/wal/*.wal"))
-	if err != nil || len(logs) == 0 {
-		s.Fatalf("no log in %s: %v", m.dir, err)
-	}
-	b, err := os.ReadFile(logs[0])
-	if err != nil {
-		s.Fatal(err)
-	}
-	b[20000] ^= 1
-	if err := os.WriteFile(logs[0], b, 0o600); err != nil {
-		s.Fatal(err)
-	}
-	m.runLine("ctl agent -config-dir=/etc/ctl.d", 1)
 }
 
 // start emulates `systemctl start ctl`: it returns once the agent is listening.
@@ -562,8 +501,8 @@ func readCodeBlocks(t *testing.T, page, kind string) (found []codeBlock) {
 			heading = m[4]
 		case m[2] == kind:
 			found = append(found, codeBlock{heading, strings.ReplaceAll("\n"+m[3], "\n"+m[1], "\n")[1:]})
-		case !slices.Contains([]string{"sh", "json", "text"}, m[2]):
-			t.Errorf("%s, %q: a block of kind %q, want sh for commands, json for configuration or text for output", page, heading, m[2])
+		case !slices.Contains([]string{"sh", "json", "hcl", "yaml", "text"}, m[2]):
+			t.Errorf("%s, %q: a block of kind %q, want sh for commands, json, hcl or yaml for configuration or text for output", page, heading, m[2])
 		}
 	}
 	return found
@@ -621,7 +560,6 @@ func parseCommands(t *testing.T, section []codeBlock) (all []pageCommand) {
 func (s *howToCluster) runSection(section []codeBlock) {
 	for _, c := range parseCommands(s.T, section) {
 		switch m := s.hostByName(c.host); {
-		case skippedHowToCommands[c.line] != "":
 		case strings.HasPrefix(c.line, "systemctl "):
 			m.systemctl(c.line)
 		default:
@@ -667,9 +605,6 @@ func (c chapter) testFunc(binDir string) func(*testing.T) {
 			s.checkKeys(m)
 		}
 		for _, m := range s.hosts {
-			if m.name == clientName {
-				continue // it runs only if the page is about clients
-			}
 			want := slices.Contains(peers, m)
 			s.await("exactly the peers to run", func() error { // a server that has left exits a moment later
 				if m.isRunning() != want {
@@ -710,7 +645,7 @@ func TestHowToCoversAllCommands(t *testing.T) {
 			listed[line] = true
 		}
 	}
-	for _, line := range slices.Concat(slices.Collect(maps.Keys(skippedHowToCommands)), slices.Collect(maps.Keys(failingHowToCommands)), slices.Collect(maps.Keys(mentionedOnlyCommands))) {
+	for _, line := range slices.Concat(slices.Collect(maps.Keys(failingHowToCommands)), slices.Collect(maps.Keys(mentionedOnlyCommands))) {
 		if !listed[line] {
 			t.Errorf("no page has %q: remove the entry", line)
 		}

@@ -54,7 +54,9 @@ func TestIntegrationPrometheus(t *testing.T) {
 	// Prometheus polls at refresh_interval, which is 30 s by default. That is too long for the
 	// test.
 	conf := writeFile(t, dir, "prometheus.yml", howToCodeBlock(t, "prometheus.md", "yaml", 0,
-		`"127.0.0.1:8500"`, `"`+client.p.Spec.HTTPAddr()+"\"\n        refresh_interval: 1s"))
+		"scheme: https", "", "tls_config: { ca_file: authority.pem }", "", // this cluster has neither TLS nor ACLs
+		"authorization: { credentials_file: monitoring.token }", "",
+		`"10.0.0.1:8501"`, `"`+client.p.Spec.HTTPAddr()+"\"\n        refresh_interval: 1s"))
 	p := startProcess(t, dir, buildBinaries(t, dir, "promsd", "."), conf)
 	awaitTargets := func(what string, want ...target) {
 		t.Helper()

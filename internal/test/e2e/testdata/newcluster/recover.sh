@@ -1,15 +1,16 @@
 #!/bin/sh
-# usage: TestIntegrationDisasterRecovery runs it. The commands of the guide are in the file $GUIDE. The restore is delayed by
-# $DELAY seconds.
+# usage: TestIntegrationRunbooks runs it. It rebuilds a cluster that has lost its quorum, while clients use a client
+# agent. The restore is delayed by $DELAY seconds.
 # shellcheck source=cluster.sh
 . "$SOURCES/cluster.sh"
-client=10.9.0.4
-root=$(cat cluster/secret/management.token)
+run secure-cluster create-the-cluster
+client=10.0.0.4
+root=$(cat my-cluster/secret/management.token)
 # api TOKEN PATH [OPTION...] sends a request to the client agent.
 api() {
   token=$1 path=$2
   shift 2
-  curl -sS -m 60 --cacert cluster/authority.pem -H "X-Consul-Token: $token" "$@" "https://$client:8501/v1/$path"
+  curl -sS -m 60 --cacert my-cluster/authority.pem -H "X-Consul-Token: $token" "$@" "https://$client:8501/v1/$path"
 }
 register() { api "$root" catalog/register -X PUT -d '{"Node":"external","Address":"'"$1"'","Service":{"Service":"db"}}' >/dev/null; }
 lookup() { on $client dig +short @127.0.0.1 -p 8600 "$1.service.consul" | grep . || echo none; }
@@ -53,15 +54,11 @@ expect "^$client$" lookup shop
 expect '"Authorized": *true' authorize
 
 step "two servers are lost"
-for n in 2 3; do
-  # shellcheck disable=SC2016 # the shell of the host expands it
-  on 10.9.0.$n 'kill -9 "$(cat /run/ctl.pid)" && rm /run/ctl.pid && find /var/lib/ctl -mindepth 1 -delete'
-done
-while read -r machine command; do
-  case $command in "ctl snapshot restore"*) sleep "$DELAY" ;; esac
-  step "$machine\$ $command"
-  on "10.9.0.${machine#server0}" "cd /run && export CTL_HTTP_TOKEN=$root && $command" </dev/null || fail "$command"
-done <"$GUIDE"
+lose 10.0.0.2 10.0.0.3
+run disaster-recovery quorum-is-permanently-lost 1
+run disaster-recovery quorum-is-permanently-lost 2
+sleep "$DELAY"
+run disaster-recovery quorum-is-permanently-lost 3
 
 since=$(date +%s%3N)
 expect '^10.1.0.1$' lookup db
