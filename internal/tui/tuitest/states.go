@@ -93,7 +93,7 @@ func sampleTopology() source.Topology {
 		},
 		Flows: []*source.Flow{
 			{From: "web", To: "db", Upstream: "db", Proxies: 2, Address: "127.0.0.1:9191", Result: api.IntentionDeny, Intention: all,
-				Steps: []source.FlowCondition{step(true, "2 of 2 proxies of web are healthy"), listens, create, reached}},
+				Steps: []source.FlowCondition{step(true, "2 of 2 sidecar proxies for web are healthy"), listens, create, reached}},
 			{From: "api", To: "db", Result: api.IntentionAllow, Intention: &struct{ Source, Peer, Destination string }{"api", "", "db"},
 				Steps: []source.FlowCondition{step(false, "api has no sidecar proxy: add connect { sidecar_service {} } to its registration"), reached}},
 			{From: source.AllServices, To: "db", Result: api.IntentionDeny, Intention: all, Steps: []source.FlowCondition{denied}},
