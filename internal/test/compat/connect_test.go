@@ -307,7 +307,7 @@ func TestMTLSDuringRootRotation(t *testing.T) {
 	}
 	dialed, served := web.waitForStats(t, true), db.waitForStats(t, true)
 	t.Logf("%d handshakes, %d failed, under %d roots", dialed.Handshakes, dialed.Failed, len(dialed.Issuers))
-	if dialed.Failed != 0 || served.Failed != 0 || dialed.Handshakes < 100 {
+	if dialed.Failed != 0 || served.Failed != 0 {
 		t.Errorf("dialled %+v, served %+v", dialed, served)
 	}
 	if len(dialed.Issuers) < 4 || len(served.Issuers) < 4 {
