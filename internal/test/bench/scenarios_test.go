@@ -84,7 +84,7 @@ func TestProfilesAreWritten(t *testing.T) {
 	if _, err := benchRegistration(ctx, c); err != nil {
 		t.Fatal(err)
 	}
-	for _, name := range []string{"memory-one-server-idle-heap.pprof", "register-c16-client1-cpu.pprof", "register-c1-server2-cpu.pprof"} {
+	for _, name := range []string{"memory-single-server-idle-heap.pprof", "register-c16-client1-cpu.pprof", "register-c1-server2-cpu.pprof"} {
 		const gzipMagic = "\x1f\x8b"
 		if b, err := os.ReadFile(filepath.Join(c.Profiles, name)); err != nil || !strings.HasPrefix(string(b), gzipMagic) {
 			t.Errorf("%s = %.20q, %v; want a compressed profile", name, b, err)
