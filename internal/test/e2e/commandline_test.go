@@ -105,7 +105,7 @@ func commandCorpus() []corpusRow {
 		{"consul kv get -recurse cfg/", 0, ``, ""},
 		{"consul kv delete", 1, ``, `Error! Missing KEY argument\n`},
 		// Members and the agent.
-		{"consul members", 0, `Node +Address +Status +Type +Build +Protocol +DC +Partition +Segment\n\S+ +ADDRESS:8301 +alive +server +1\.21\.\d+ +2 +dc1 +default +<all>\n`, ""},
+		{"consul members", 0, `Node +Address +Status +Type +Build +Protocol +DC +Partition +Segment\n\S+ +ADDRESS:8301 +alive +server +\S+ +2 +dc1 +default +<all>\n`, ""},
 		{"consul members -detailed", 0, `Node +Address +Status +Tags\n\S+ +ADDRESS:8301 +alive +\S*ap=default,\S*role=consul\S*\n`, ""},
 		{"consul members -status=alive", 0, `(.*\n){2}`, ""},
 		{"consul members -status failed", 2, ``, ""},

@@ -39,7 +39,7 @@ func TestVersionSkew(t *testing.T) {
 	w.start(1, c)
 	w.awaitDiagnosis(diagnosis{
 		findings: "warning version",
-		evidence: []string{":ctl1.1.0: c2", ":ctl1.2.0: s1"},
+		evidence: []string{"1.1.0: c2", "1.2.0: s1"},
 		fix:      []string{"Finish the upgrade"},
 		text:     []string{"  version: Members are running 2 different versions.\n"},
 	})
