@@ -68,7 +68,8 @@ const (
 func (f *Factory) Change(cmd *cobra.Command, conn *Conn) *Change {
 	c := f.registerChangeFlags(cmd, changesCluster)
 	c.conn = conn
-	cmd.Flags().StringVar(&c.yes, yesFlag, "", "skip the confirmation prompt; in a protected context, use --yes=`CONTEXT`")
+	cmd.Flags().StringVar(&c.yes, yesFlag, "", "skip the confirmation prompt; if the context was added with "+
+		"--protected, pass its name: --yes=`CONTEXT`")
 	cmd.Flags().Lookup(yesFlag).NoOptDefVal = "true"
 	return c
 }

@@ -240,9 +240,11 @@ func newBootstrapCommand(f *cli.Factory) *cobra.Command {
 		Use:   "bootstrap [options] [SECRET-FILE]",
 		Short: "Create the initial management token",
 		Long: `Create and print the initial management token, which has unrestricted access. A
-cluster can be bootstrapped only once. If you lose all management tokens, write
-the reset index from the error message to the file acl-bootstrap-reset in the
-leader's data directory, then run the command again.
+cluster can be bootstrapped only once.
+
+If you lose all management tokens, run this command again. It fails with an
+error that contains a reset index. Write that number to the file
+acl-bootstrap-reset in the leader's data directory, then retry.
 
 To choose the SecretID, pass a file that contains it, or - for stdin. By
 default, a random SecretID is generated.`,
@@ -315,7 +317,8 @@ ctl acl explain -accessor-id 4b7c9a1e service:read web`,
 	out, conn := f.Output(cmd), f.ConnectServer(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if len(args) == 0 || len(args) > 2 {
-			return cli.Usagef(cmd, "expected RESOURCE:ACCESS, such as key:write, and an optional name")
+			return cli.Usagef(cmd, "expected one or two arguments: a permission and an optional resource name, such as "+
+				"key:write config/web")
 		}
 		resource, access, found := strings.Cut(args[0], ":")
 		if !found {

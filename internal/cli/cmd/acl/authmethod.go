@@ -193,8 +193,8 @@ func printBindingRule(w io.Writer, r *api.ACLBindingRule, showMeta bool) {
 func newBindingRuleWriteCommand(f *cli.Factory, update bool) *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "create [options]", Short: "Create a binding rule", Args: cli.NoArguments,
-		Long: `Create a binding rule. When a login matches the rule's selector, the rule
-grants permissions to the resulting token. The bind name can include login
+		Long: `Create a binding rule. When a login matches the rule's selector, the rule grants
+permissions to the resulting token. The value of -bind-name can include login
 attributes, such as ${value.team} or ${serviceaccount.name}.`,
 		Example: `ctl acl binding-rule create -method ci -bind-type role -bind-name deploy
 ctl acl binding-rule create -method ci -bind-name '${value.team}-ci'`,

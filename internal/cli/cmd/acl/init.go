@@ -68,15 +68,16 @@ Next, create tokens for your applications. Run "ctl acl denied" to see which
 requests still lack permissions, then "ctl acl enforce" to start denying them.
 If any agents were unreachable, run this command again.
 
-This command sets the tokens on the agent that you connect to. All other agents
-fetch their tokens from a server. If the servers verify TLS certificates, an
-agent needs a certificate issued for its own node to fetch its tokens.
+The agent that you connect to receives its ACL tokens from this command. All
+other agents fetch their tokens from a server. If the servers verify TLS
+certificates, each agent's certificate must be issued for that agent's node.
 
 If the cluster is configured with acl.enabled, use "ctl acl bootstrap" instead.`,
 		Example: "ctl acl init\nctl acl init -token-out /root/management.token",
 		Args:    cli.NoArguments,
 	}
-	cmd.Flags().StringVar(&i.tokenFile, "token-out", "", "`FILE` to save the management token to (default: next to the contexts file)")
+	cmd.Flags().StringVar(&i.tokenFile, "token-out", "", "`FILE` to save the management token to (default: a file in "+
+		"the same directory as the contexts file)")
 	i.conn = f.ConnectServer(cmd)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error { return i.runInit(cmd.Context()) }
 	i.change = f.Change(cmd, i.conn)
@@ -523,8 +524,8 @@ func newEnforceCommand(f *cli.Factory) *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "enforce [options]", Short: "Start denying requests that lack permissions", Args: cli.NoArguments,
 		Long: `Start denying requests that lack permissions. Run this after "ctl acl init". If
-any such requests have been recorded, the command prompts for confirmation. Use
--undo to return to permissive mode, where they are allowed and recorded.`,
+"ctl acl denied" lists any requests, you are prompted to confirm. Use -undo to
+return to permissive mode, which records unauthorized requests but allows them.`,
 		Example: "ctl acl enforce\nctl acl enforce -undo",
 	}
 	cmd.Flags().BoolVar(&undo, "undo", false, "return to permissive mode: allow and record requests that lack permissions")

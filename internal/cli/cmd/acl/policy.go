@@ -57,14 +57,16 @@ ctl acl policy create -name nodes -rules 'node_prefix "" { policy = "read" }'`,
 	}
 	flags := cmd.Flags()
 	var id, name, newName string
+	nameUsage := "`NAME` of the policy"
 	if update {
 		cmd.Use, cmd.Short = "update [options]", "Update a policy"
+		nameUsage += "; to rename the policy, pass its -id and the new name"
 		cmd.Long = `Update a policy. Fields that you omit keep their current values, unless you pass
 -no-merge.`
 		cmd.Example = "ctl acl policy update -name deploy -rules @deploy.hcl"
 		flags.StringVar(&id, "id", "", "`ID` of the policy, or a unique ID prefix")
 	}
-	flags.StringVar(&name, "name", "", "`NAME` of the policy; with -id, the new name")
+	flags.StringVar(&name, "name", "", nameUsage)
 	description := flags.String("description", "", "`DESCRIPTION` of the policy")
 	rules := flags.String("rules", "", "policy `RULES`, @FILE, or - for stdin")
 	datacenters := flags.StringArray("valid-datacenter", nil, "`DATACENTER` in which the policy applies; can be repeated")

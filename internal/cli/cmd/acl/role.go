@@ -42,15 +42,17 @@ func newRoleWriteCommand(f *cli.Factory, update bool) *cobra.Command {
 	}
 	flags := cmd.Flags()
 	var id string
+	nameUsage := "`NAME` of the role"
 	if update {
 		cmd.Use, cmd.Short = "update [options]", "Update a role"
+		nameUsage += "; to rename the role, pass its -id and the new name"
 		cmd.Long = `Update a role. The policies and identities that you specify are added to the
-existing ones. With -no-merge, they replace the existing ones, and the
-description is cleared unless you specify it.`
+existing ones. To replace the existing ones instead, use -no-merge. That flag
+also clears the description unless you pass -description.`
 		cmd.Example = "ctl acl role update -name ops -policy-name restart"
 		flags.StringVar(&id, "id", "", "`ID` of the role, or a unique ID prefix")
 	}
-	name := flags.String("name", "", "`NAME` of the role; with -id, the new name")
+	name := flags.String("name", "", nameUsage)
 	description := flags.String("description", "", "`DESCRIPTION` of the role")
 	noMerge := new(bool)
 	if update {

@@ -116,9 +116,9 @@ func newTokenCreateCommand(f *cli.Factory) *cobra.Command {
 func newTokenUpdateCommand(f *cli.Factory) *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "update [options]", Short: "Update a token", Args: cli.NoArguments,
-		Long: `Update a token. The policies, roles or identities that you specify replace the
-existing ones of the same type. To keep the existing ones as well, use the
--append-* flags.`,
+		Long: `Update a token. If you specify policies, they replace all of the token's current
+policies. Roles and identities work the same way. To add without replacing, use
+the -append-* flags.`,
 		Example: "ctl acl token update -accessor-id 4b7c9a1e -append-policy-name deploy",
 	}
 	selected := tokens.addSelectorFlags(cmd)

@@ -30,7 +30,8 @@ func (s *desiredStateOptions) addFlags(cmd *cobra.Command, pruneUsage string) {
 	cmd.Flags().StringArrayVarP(&s.files, "filename", "f", nil, "`FILE` or directory to read documents from, or - for stdin; can be repeated")
 	cmd.Flags().StringVarP(&s.label, "label", "l", "", "`LABEL` that identifies this set of documents")
 	cmd.Flags().BoolVar(&s.prune, "prune", false, pruneUsage)
-	cmd.Flags().BoolVar(&s.pruneAll, "prune-all", false, "allow --prune to delete every object that was applied with the label")
+	cmd.Flags().BoolVar(&s.pruneAll, "prune-all", false, "allow --prune even if it would delete every object "+
+		"applied with this --label")
 	cmd.Flags().BoolP("recursive", "R", true, "ignored; directories are always read recursively")
 	cmd.Flags().Lookup("recursive").Hidden = true // accepted for kubectl users
 	cmd.Args = func(cmd *cobra.Command, args []string) error {
@@ -108,8 +109,8 @@ hold any number of documents, each with a kind, a name and a spec. If you pass a
 directory, all the files in it are read. Use "ctl export" to generate these
 files and "ctl diff" to preview the changes.
 
-Config entries can also be in Consul's HCL or JSON format, as for "ctl config
-write". If any file is invalid, nothing is applied.
+Config entries can also use the HCL or JSON format that "ctl config write"
+accepts. If any file is invalid, nothing is applied.
 
 Objects that are not in the files are left unchanged. With --label, the command
 records which objects it applied. Add --prune to delete objects that were
@@ -131,7 +132,7 @@ ctl apply -print-schema > ctl.schema.json`,
 			return o.runApply(cmd)
 		},
 	}
-	o.addFlags(cmd, "delete objects that were applied with the label but are no longer in the files")
+	o.addFlags(cmd, "delete objects that were applied with this --label but are no longer in the files")
 	cmd.Flags().BoolVar(&o.printSchema, "print-schema", false, "print the JSON Schema for documents (for use in editors) and exit")
 	o.conn = f.ConnectServer(cmd)
 	o.change = f.Change(cmd, o.conn)

@@ -26,8 +26,8 @@ Specify KIND to export only one kind of object, and PREFIX to filter by name.
 The output is deterministic, so you can diff it against an earlier export.
 
 Objects owned by a running process, such as locks, are skipped and listed on
-stderr. Tokens are not exported, but KV keys, auth methods, prepared queries and
-certificates can contain secrets.`,
+stderr. ACL tokens are not exported. However, the output can still contain
+secrets in KV keys, auth methods, prepared queries and certificates.`,
 		Example: `ctl export > cluster.yaml
 ctl export key config/ > config.yaml
 ctl export service-defaults -o json`,

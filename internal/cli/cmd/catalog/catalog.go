@@ -92,7 +92,7 @@ ctl catalog nodes -format json`,
 	flags := cmd.Flags()
 	flags.BoolVar(&o.detailed, "detailed", false, "show full IDs, tagged addresses and metadata")
 	flags.StringVar(&o.filter, "filter", "", "filter the results with this `EXPRESSION`")
-	flags.StringVar(&o.near, "near", "", "sort by round-trip time from `NODE`; use _agent for the queried agent")
+	flags.StringVar(&o.near, "near", "", "sort by round-trip time from `NODE`; use _agent for the agent that you connect to")
 	flags.StringArrayVar(&o.meta, "node-meta", nil, "only list nodes with this `KEY=VALUE` metadata; can be repeated")
 	flags.StringVar(&o.service, "service", "", "only list nodes that run the service `NAME`")
 	o.out = f.Output(cmd)

@@ -31,12 +31,11 @@ func newPruneCommand(f *cli.Factory) *cobra.Command {
 		Use:   "prune [options]",
 		Short: "Remove nodes and services that stay critical",
 		Long: `Remove service instances that have had a critical service check for at least
---critical-for. Nodes whose agent has been down for that long are also removed,
-along with all their services and checks. Use --dry-run to print the equivalent
-commands without running them.
+--critical-for. If a node's agent has been down for the same duration, the node
+is removed with all its services and checks. Use --dry-run to print the
+equivalent commands without running them.
 
-The servers record when each check becomes critical. A check is ignored if it
-became critical before the servers started recording these times.`,
+A check is ignored if the servers have no record of when it became critical.`,
 		Example: `ctl catalog prune -critical-for=1h -dry-run
 ctl catalog prune -critical-for=72h -yes`,
 		Args: cli.NoArguments,

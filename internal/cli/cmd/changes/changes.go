@@ -45,9 +45,8 @@ func NewCommand(f *cli.Factory) *cobra.Command {
   configuration  a Raft peer was added or removed, or its voter status changed
 
 Servers keep up to 24 hours of history in memory. For checks that change very
-often, the oldest changes are dropped first. If the history does not go back as
-far as you requested, the last line of the output shows when the history
-starts.
+often, the oldest changes are dropped first. If the history is shorter than
+--since, the last line of the output shows when the history starts.
 
 Exit code 13 means that the node or service was not found in the catalog or in
 the history.`,

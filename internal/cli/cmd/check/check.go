@@ -71,14 +71,15 @@ use. The probe verifies that:
 Maintenance mode does not count as a failure. Use --cluster to ignore the health
 of services that you do not list with --service.
 
-A missing server causes a warning until it returns. To check only the failure
-tolerance instead, use --tolerance.
+By default, any missing server causes a warning. With --tolerance N, a missing
+server causes a warning only if the failure tolerance is below N.
 
-The autopilot setting min_quorum defines how many servers are expected. If
-min_quorum is 0, the probe expects as many voters as the cluster has ever had,
-and at least bootstrap_expect. This fallback does not apply when you probe
-another datacenter through a client agent. To expect fewer servers, run "ctl
-operator autopilot set-config -min-quorum N".
+The probe expects the number of servers set by the autopilot setting min_quorum.
+If min_quorum is 0, it expects the highest number of voters the cluster has ever
+had, or bootstrap_expect if that is higher. When you probe another datacenter
+through a client agent, only min_quorum is used.
+
+To expect fewer servers, run "ctl operator autopilot set-config -min-quorum N".
 
 Output formats are text, nagios (plugin output with performance data),
 prometheus (for the node exporter's textfile collector) and json.
@@ -106,8 +107,8 @@ ctl check -format prometheus > cluster.prom`,
 	}
 	flags := cmd.Flags()
 	flags.StringVarP(&o.format, "format", "o", formatText, "output `FORMAT`: text, nagios, prometheus or json")
-	flags.StringArrayVar(&o.services, "service", nil, "check the passing instances of a service, as "+
-		"`NAME[:WARNING[:CRITICAL]]`; each threshold is a minimum instance count and defaults to 1 (repeatable)")
+	flags.StringArrayVar(&o.services, "service", nil, "service to check, as `NAME[:WARNING[:CRITICAL]]`; web:3:2 "+
+		"warns below 3 passing instances and is critical below 2; both default to 1 (repeatable)")
 	flags.BoolVar(&o.cluster, "cluster", false, "check only the cluster and the services listed with --service")
 	flags.IntVar(&o.tolerance, "tolerance", -1, "warn if the failure tolerance is below `N`; -1 warns if any server is missing")
 	flags.Uint64Var(&o.gapWarning, "gap-warning", defaultGapWarning, "warn if a server is this many Raft log `ENTRIES` behind the leader")

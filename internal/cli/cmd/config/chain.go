@@ -48,9 +48,9 @@ func newChainCommand(f *cli.Factory) *cobra.Command {
 service-router routes, service-splitter weights, and service-resolver redirects,
 subsets and failover. The service does not have to exist.
 
-If a target has failover targets, they are listed below it, in order, on a line
-marked "if unhealthy". A subset is flagged if its filter matches none of the
-service's instances. The JSON output is the discovery chain from the HTTP API.`,
+Below each target, a line marked "if unhealthy" lists its failover targets in
+order. A subset is flagged if its filter matches none of the service's
+instances. The JSON output is the discovery chain from the HTTP API.`,
 		Example: `ctl config chain web
 ctl config chain -o json web`,
 		RunE: func(cmd *cobra.Command, args []string) error {

@@ -68,7 +68,7 @@ type casFlags struct {
 }
 
 func (c *casFlags) addFlags(cmd *cobra.Command, indexUsage string) {
-	cmd.Flags().BoolVar(&c.enabled, "cas", false, "use check-and-set: only change the entry if its index matches -modify-index")
+	cmd.Flags().BoolVar(&c.enabled, "cas", false, "use check-and-set: fail unless the entry's index matches -modify-index")
 	cmd.Flags().Uint64Var(&c.index, "modify-index", 0, indexUsage)
 }
 
@@ -337,8 +337,8 @@ func newDeleteCommand(f *cli.Factory) *cobra.Command {
 		Use:        "delete [options] [KIND NAME]",
 		SuggestFor: []string{"remove", "rm"},
 		Short:      "Delete a config entry",
-		Long: `Delete a service mesh config entry. Specify its kind and name as arguments or
-with -kind and -name, or read them from a file with -filename.`,
+		Long: `Delete a service mesh config entry. Specify the entry with two arguments, with
+-kind and -name, or with -filename.`,
 		Example: `ctl config delete service-defaults web
 ctl config delete -filename web.hcl`,
 		Args: selected.parseArgs,

@@ -45,7 +45,8 @@ func newCAGetConfigCommand(f *cli.Factory) *cobra.Command {
 		Use:   "get-config [options]",
 		Short: "Show the CA configuration",
 		Long: `Show the CA configuration as JSON, in the format that set-config accepts. The
-private key is never shown, and set-config preserves it.`,
+output omits the private key. If you pass the output to set-config, the existing
+key is kept.`,
 		Example: `ctl connect ca get-config
 ctl connect ca get-config > ca.json`,
 		Args: cli.NoArguments,
@@ -177,9 +178,11 @@ cross-signs the new one, and agents request new leaf certificates for their
 services. The old root remains trusted until the last certificate it signed
 expires.
 
-In a secondary datacenter, this command renews only the intermediate
-certificate; rotate the root in the primary datacenter. Consul servers do not
-support this command: they rotate the root only when the configuration changes.`,
+Rotate the root in the primary datacenter. In a secondary datacenter, this
+command renews only the intermediate certificate.
+
+Consul servers do not support this command. They rotate the root only when the
+CA configuration changes.`,
 		Example: `ctl connect ca rotate
 ctl connect ca rotate -force-without-cross-signing   # if the old key leaked`,
 		Args: cli.NoArguments,

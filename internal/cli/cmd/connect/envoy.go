@@ -58,8 +58,10 @@ running Envoy. The output contains the ACL token, so keep it secret.
 
 With -gateway -register, the gateway is first registered with the agent. The
 gateway stays registered after Envoy exits, unless you set
--deregister-after-critical. Ingress and API gateways listen on the ports in
-their config entry and use -address only for readiness checks.`,
+-deregister-after-critical.
+
+Ingress and API gateways listen on the ports in their config entry. They use
+-address only for readiness checks.`,
 		Example: `ctl connect envoy -sidecar-for web
 ctl connect envoy -sidecar-for web -- --log-level debug
 ctl connect envoy -gateway=mesh -register -address 10.0.0.7:8443

@@ -50,8 +50,8 @@ func (g *gatewayOptions) addFlags(cmd *cobra.Command) {
 	flags.StringVar(&g.wanAddress, "wan-address", "", "with -gateway -register: `ADDRESS:PORT` to advertise to other datacenters")
 	flags.StringArrayVar(&g.bindAddresses, "bind-address", nil, "with -gateway -register: listen on `NAME=ADDRESS:PORT` "+
 		"instead of -address; can be repeated")
-	flags.BoolVar(&g.exposeServers, "expose-servers", false, "with -gateway=mesh -register: route WAN federation through this "+
-		"gateway (Consul servers only)")
+	flags.BoolVar(&g.exposeServers, "expose-servers", false, "with -gateway=mesh -register: route WAN federation "+
+		"through this gateway (not supported by ctl servers)")
 	flags.DurationVar(&g.deregisterAfter, "deregister-after-critical", 0, "with -gateway -register: deregister the gateway once its "+
 		"health check has been critical for `DURATION`, such as 6h; minimum 1m")
 	_ = cmd.RegisterFlagCompletionFunc("gateway", cobra.FixedCompletions(slices.Sorted(maps.Keys(gatewayKinds)), cobra.ShellCompDirectiveNoFileComp))

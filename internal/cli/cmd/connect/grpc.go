@@ -37,16 +37,17 @@ func newGRPCCommand(f *cli.Factory) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "grpc [options] NAME",
 		Short: "Connect gRPC applications to the mesh without a proxy",
-		Long: `Connect gRPC applications to the service mesh without a sidecar proxy. The
-applications dial upstreams as xds:///SERVICE and accept inbound requests,
-secured by mTLS and intentions. NAME is the service that the applications
-belong to. Start each application with the GRPC_XDS_BOOTSTRAP environment
-variable that this command prints.
+		Long: `Connect gRPC applications to the service mesh without a sidecar proxy. NAME is
+the applications' service name. To call an upstream, an application dials
+xds:///SERVICE. Traffic is secured by mTLS and intentions.
 
-The command runs until interrupted. It renews the applications' certificates
-and sends them updates to service instances, intentions and config entries. If
-the command stops, the applications keep their last known configuration and
-work until their certificates expire.`,
+Start each application with the GRPC_XDS_BOOTSTRAP environment variable that
+this command prints.
+
+The command runs until interrupted. It renews the applications' certificates and
+notifies the applications when service instances, intentions or config entries
+change. If the command stops, the applications keep their last known
+configuration and work until their certificates expire.`,
 		Example: `ctl connect grpc web
 ctl connect grpc -dir /run/web web`,
 		RunE: func(cmd *cobra.Command, args []string) error {

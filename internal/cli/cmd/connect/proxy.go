@@ -46,8 +46,8 @@ func newProxyCommand(f *cli.Factory) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "proxy [options]",
 		Short: "Run the built-in sidecar proxy or gateway",
-		Long: `Run the built-in proxy, which connects a service to the mesh over mTLS, until
-interrupted. The proxy reads its configuration from its service registration,
+		Long: `Run the built-in proxy until interrupted. The proxy connects a service to the
+mesh over mTLS. It reads its configuration from its service registration,
 and picks up changes to the registration, intentions, certificates and upstream
 instances. If the agent is unreachable, the proxy keeps running with its last
 known configuration.
@@ -69,8 +69,8 @@ ctl connect proxy -gateway=mesh -register -address 10.0.0.7:8443`,
 	flags := cmd.Flags()
 	flags.StringVar(&o.sidecarFor, "sidecar-for", "", "run the sidecar proxy for the service with this `ID`; default $"+sidecarForEnv)
 	flags.StringVar(&o.proxyID, "proxy-id", "", "run the registered proxy with this `ID`; default $"+proxyIDEnv)
-	flags.StringVar(&o.service, "service", "", "run an unregistered proxy for the service `NAME`; with -gateway -register: "+
-		"service name of the gateway")
+	flags.StringVar(&o.service, "service", "", "`NAME` of the service to run an unregistered proxy for, or of "+
+		"the gateway to register with -gateway -register")
 	flags.StringArrayVar(&o.upstreams, "upstream", nil, "with -service: expose an upstream on a local port, as `NAME:PORT`; can be repeated")
 	flags.StringVar(&o.listen, "listen", "", "with -service: listen for inbound mesh connections on `ADDRESS:PORT`")
 	flags.StringVar(&o.serviceAddr, "service-addr", "", "with -listen: forward inbound connections to the application at `ADDRESS:PORT`")

@@ -32,10 +32,10 @@ select a context, use --context or CTL_CONTEXT; the flag takes precedence. If
 neither is set, commands use the current context, which you set with "ctl
 context use".
 
-Flags and environment variables override individual context settings. If they
-set a different address (--http-addr, CTL_HTTP_ADDR), the entire context is
-ignored so that its token is not sent to that address. Run "ctl config explain"
-to see the effective settings.`
+Flags and environment variables override individual context settings. However,
+if --http-addr or CTL_HTTP_ADDR sets a different address, ctl ignores the entire
+context. This keeps the context's token from being sent to the wrong cluster.
+Run "ctl config explain" to see the effective settings.`
 	return cmd
 }
 
@@ -228,10 +228,11 @@ func newAddCommand(f *cli.Factory) *cobra.Command {
 		Use:   "add [options] NAME",
 		Short: "Create a context",
 		Long: `Create a context. If you specify multiple addresses, ctl tries the next one
-whenever an agent is unreachable. Supply the token from a file or from a
-command such as a password manager. A token passed with --token is stored
-unencrypted in the contexts file, so you must also pass --store-token to
-confirm.`,
+whenever an agent is unreachable.
+
+Supply the token from a file or from a command such as a password manager. To
+store the token unencrypted in the contexts file instead, pass both --token and
+--store-token.`,
 		Example: `ctl context add local
 ctl context add prod -http-addr 10.0.0.1:8500 -http-addr 10.0.0.2:8500
 ctl context add live -http-addr https://10.0.0.1:8501 -protected -tint red
@@ -255,7 +256,7 @@ ctl context add audit -readonly -token-command "pass show ctl/audit"`,
 	flags.BoolVar(&c.Protected, "protected", false, "require confirmation for every change, by typing the context name or passing --yes=NAME")
 	flags.StringVar(&c.Color, "tint", "", "highlight `COLOR` for the context: "+strings.Join(contextfile.Colors(), ", "))
 	flags.BoolVar(&o.replace, "replace", false, "replace an existing context with the same name")
-	flags.BoolVar(&o.use, "use", false, "set it as the current context")
+	flags.BoolVar(&o.use, "use", false, "make the new context the current context")
 	// Names are fixed; this fails only for a flag that does not exist.
 	_ = cmd.RegisterFlagCompletionFunc("tint", cobra.FixedCompletions(contextfile.Colors(), cobra.ShellCompDirectiveNoFileComp))
 	o.change = f.FileChange(cmd)
@@ -407,7 +408,7 @@ func newRenameCommand(f *cli.Factory) *cobra.Command {
 	return asFileEditingCommand(f, &cobra.Command{
 		Use:               "rename [options] OLD NEW",
 		Short:             "Rename a context",
-		Long:              "Rename a context. The current context stays selected if you rename it.",
+		Long:              "Rename a context. If it is the current context, it stays selected.",
 		Example:           "ctl context rename prod production",
 		ValidArgsFunction: f.CompleteContexts(1),
 	}, func(cmd *cobra.Command, change *cli.Change, args []string) error {
@@ -464,7 +465,7 @@ ctl context import prod -use`,
 		return addContext(f, change, args[0], c, replace, use)
 	})
 	cmd.Flags().BoolVar(&replace, "replace", false, "replace an existing context with the same name")
-	cmd.Flags().BoolVar(&use, "use", false, "set it as the current context")
+	cmd.Flags().BoolVar(&use, "use", false, "make the new context the current context")
 	cmd.Flags().BoolVar(&storeToken, "store-token", false, "store the token from the environment unencrypted in the contexts file")
 	return cmd
 }

@@ -59,9 +59,12 @@ func newValidateCommand(f *cli.Factory) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "validate [options] [NAME...]",
 		Short: "Check that a context works",
-		Long: `Connect to every address in a context and check that its files are readable, the
-certificate and token are valid, and the cluster has a leader. If NAME is
-omitted, the current context is checked. Exits with code 10 if any address fails.`,
+		Long: `Test a context by connecting to each of its addresses. The command checks that
+the context's files are readable, the certificate and token are valid, and the
+cluster has a leader.
+
+If NAME is omitted, the current context is checked. Exits with code 10 if any
+address fails.`,
 		Example: `ctl context validate
 ctl context validate prod staging`,
 		ValidArgsFunction: f.CompleteContexts(-1),

@@ -69,7 +69,7 @@ list the keyboard shortcuts.
 PAGE is the page to open first:
   ` + strings.Join(ui.Wrap(strings.Join(pages.ScreenNames(), ", "), 76), "\n  ") + `
 
-NAME selects an object on that page, as in services/web or kv/app/. Use
+To open a specific object, use PAGE/NAME, such as services/web or kv/app/. Use
 search/NAME to find objects of any kind by name.
 
 If stdout is not a terminal, the page is printed once, as with --once. For

@@ -88,9 +88,9 @@ func newCommand(f *cli.Factory, o *options) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "debug [options]",
 		Short: "Capture a debug archive from an agent",
-		Long: `Capture an agent's configuration, members, Raft state, metrics, logs and
-profiles for --duration and save them to an archive. Press Ctrl-C to stop early
-and keep the data captured so far.
+		Long: `Save an agent's configuration, members, Raft state, metrics, logs and profiles
+to an archive. The capture runs for the time set by --duration. Press Ctrl-C to
+stop early and keep the data captured so far.
 
 Secrets are removed from the archive. The file scrubbed.json lists where they
 were found, and index.json lists anything that could not be captured. The
@@ -110,8 +110,8 @@ ctl debug -capture metrics,logs -archive=false`,
 	flags.StringSliceVar(&o.capture, "capture", nil, "`TARGET` to capture (repeatable): "+strings.Join(captureTargets, ", ")+" (default all)")
 	flags.DurationVar(&o.duration, "duration", 5*time.Minute, "`DURATION` of the capture, at least 10s")
 	flags.DurationVar(&o.interval, "interval", 30*time.Second, "`DURATION` between metrics and profile captures, at least 5s")
-	flags.DurationVar(&o.since, "since", 0, "`DURATION` of earlier logs to include; agents do not retain past logs, so this "+
-		"flag has no effect other than a note in index.json")
+	flags.DurationVar(&o.since, "since", 0, "`DURATION` of past logs to include (ignored, because agents do not "+
+		"retain past logs)")
 	flags.StringVar(&o.output, "output", "", "`PATH` of the archive, without the .tar.gz extension (default consul-debug-TIME)")
 	flags.BoolVar(&o.archive, "archive", true, "create a compressed archive; if false, write a directory instead")
 	flags.StringVar(&o.maxSize, "max-size", "512MiB", "stop the capture when it reaches this uncompressed `SIZE`")

@@ -47,8 +47,8 @@ address, and the cluster stops when the command exits.
 
 The agents listen on 127.0.0.2 through 127.0.0.7, so the demo can run alongside
 an agent on 127.0.0.1. Their data is stored in a temporary directory that is
-removed on exit. Only one demo can run per host; if one is already running, it
-is reused.`,
+removed on exit. If a demo cluster is already running on this host, the command
+reuses it.`,
 		Example: `ctl demo
 ctl demo ctl dash`,
 		RunE: func(cmd *cobra.Command, args []string) error { return o.run(cmd.Context(), args) },

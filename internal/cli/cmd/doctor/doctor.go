@@ -47,15 +47,15 @@ is safe to run: each agent only pings other members and writes one small
 temporary file to measure disk latency.
 
 By default, doctor queries the configured agent, or every address in the current
-context. Use -addr to add agents, or -all to query every member (up to 256,
-servers first) on the same HTTP port as the first agent. One agent is enough for
-most checks. However, disks, clocks and open ports are checked only on the
-queried agents, and doctor must query both ends of a blocked gossip connection
-to tell which direction is blocked.
+context. Use -addr to query additional agents. Use -all to query up to 256
+members, servers first. With -all, every member must use the same HTTP port.
 
-Your token is sent only to addresses that you specify. To query members
-discovered by -all, doctor uses a separate credential that is valid for one
-request to one node.
+One agent is enough for most checks. However, disks, clocks and open ports are
+checked only on the queried agents. To find out in which direction gossip is
+blocked between two agents, query both.
+
+Your token is sent only to addresses that you specify. Each member discovered by
+-all receives a single-use credential instead, which is valid only on that node.
 
 The checks cover:
 
@@ -72,11 +72,11 @@ The checks cover:
 
 Servers and services are evaluated the same way as in "ctl check".
 
-With -config-dir, doctor also checks the local host against its agent
-configuration: the configuration must be valid, its ports must be free or in use
-by the agent itself, and the data directory must be writable and have free
-space. Unless you specify an agent, doctor queries the HTTP address in that
-configuration. The agent does not have to be running yet.
+With -config-dir, doctor also checks the local host against the agent
+configuration. The configuration must be valid, and no other process can be
+using its ports. The data directory must be writable and have free space. By
+default, doctor then queries the HTTP address in the configuration. The agent
+does not have to be running yet.
 
 Exit codes:
 
@@ -87,8 +87,9 @@ Exit codes:
   12  the token lacks agent:read
   16  at least one warning or critical finding
 
-A complete result also requires operator:read, plus node:read and service:read
-on all nodes and services. With -all, it requires agent:read on every member.`,
+A complete result requires agent:read and operator:read, plus node:read and
+service:read on all nodes and services. With -all, you need agent:read on every
+member.`,
 		Example: `ctl doctor
 ctl doctor -all
 ctl doctor -addr 10.0.0.1:8500,10.0.0.2:8500

@@ -15,10 +15,10 @@ func NewCommand(f *cli.Factory) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "event [options] [PAYLOAD]",
 		Short: "Send a user event to the agents in a datacenter",
-		Long: `Send a user event to all agents in a datacenter, or only to agents whose node and
-services match the given regular expressions. Use an event watch to receive it.
-The name and payload are limited to about 400 bytes in total. Agents that are
-down when the event is sent do not receive it.`,
+		Long: `Send a user event to all agents in a datacenter, or only to agents whose node
+and services match the given regular expressions. To receive events, run
+"ctl watch -type=event". The name and payload are limited to about 400 bytes in
+total. Agents that are down when the event is sent do not receive it.`,
 		Example: `ctl event -name deploy v42
 ctl event -name reload -service '^web' -tag canary
 ctl watch -type event -name deploy cat`,

@@ -47,15 +47,15 @@ Use "service NAME" to list the checks for all instances of a service and the
 nodes they run on. Use "node NAME" to list the checks for a node and all of its
 services. "ctl health NAME" is short for "ctl health service NAME".
 
-Use -peer for a service imported from a cluster peer. Each imported instance
-has a single check and no failure reason.
+Use -peer for a service imported from a cluster peer. Peers report only the
+overall health of each instance, not why it is failing.
 
 Each failing check is shown with a reason, which is taken from the check
 output. In a terminal, the reason is truncated to fit the window. Use -o wide
 to see the full output.
 
-With --watch, check changes appear immediately, and leader and member changes
-appear within 2 seconds.
+With --watch, health checks are updated immediately. The leader and members are
+updated within 2 seconds.
 
 Exit codes:
 
@@ -66,8 +66,9 @@ Exit codes:
   16  a check is critical or, in the cluster view, a member has failed or there
       is no leader
 
-Failing checks on a node in maintenance mode count as maintenance. A complete
-result requires node:read and service:read on all nodes and services involved.`,
+If a node is in maintenance mode, its failing checks do not count as critical. A
+complete result requires node:read and service:read on all nodes and services
+involved.`,
 		Example: `ctl health
 ctl health -o wide
 ctl health -o json

@@ -41,11 +41,11 @@ func NewCommand(f *cli.Factory) *cobra.Command {
 		Use:   "keyring [options] [COMMAND]",
 		Short: "Manage gossip encryption keys",
 		Long: `Manage the gossip encryption keys on all cluster members. To rotate a key,
-install the new key, make it the primary key with "use", then remove the old
-key. A key can become primary only when all members have it, and can be removed
-only when no member needs it.
+install the new key, make it the primary key with "ctl keyring use", then remove
+the old key. A key can become primary only when all members have it, and can be
+removed only when no member needs it.
 
-The flags are equivalent to the subcommands of the same name. To keep KEY out of
+Each subcommand is also available as a flag, such as -list. To keep KEY out of
 the process list, pass it as @FILE, or as - for stdin.`,
 		Example: `ctl keyring -list
 ctl keygen | ctl keyring -install -
@@ -121,9 +121,9 @@ use".`,
 	}
 	removeStep = rotationStep{
 		name: "remove", short: "Remove a key that is no longer in use",
-		long: `Remove a key from every member. If any members still use it as their primary
-key, or are unreachable and might need it when they return, the command lists
-them and changes nothing.`,
+		long: `Remove a key from every member. The command changes nothing if a member still
+uses the key as its primary key, or if an unreachable member might need the key
+later. The output lists the members that block the removal.`,
 		example: "ctl keyring remove pUqJrVyVRj5jsiYEkM/tFQYfWyJIv4s3XkvMwy7Cu5s=", progress: "==> Removing gossip encryption key...", action: "remove a gossip encryption key from all members",
 		run: (*api.Operator).KeyringRemove,
 	}

@@ -42,9 +42,9 @@ func newLsCommand(f *cli.Factory) *cobra.Command {
 		Use:        "ls [options] [PATH]",
 		SuggestFor: []string{"list"},
 		Short:      "List one level of keys",
-		Long: `List the keys directly under PATH, like files in a directory. Prefixes that
-have keys under them end with a slash. Use -l to show the key count, size and
-highest index for each entry; this requires reading all values. Use -o name to
+		Long: `List the keys directly under PATH, like files in a directory. Prefixes that have
+keys under them end with a slash. Use -l to show each entry's key count, size
+and latest modify index. With -l, the command reads every value. Use -o name to
 print full key names.`,
 		Example: `ctl kv ls
 ctl kv ls config
@@ -57,7 +57,7 @@ ctl kv ls -l config`,
 			return o.runLs(cmd.Context(), dirPrefix(path))
 		},
 	}
-	cmd.Flags().BoolVarP(&o.long, "long", "l", false, "show the key count, size and highest index")
+	cmd.Flags().BoolVarP(&o.long, "long", "l", false, "show the key count, size and latest modify index")
 	o.out = f.Output(cmd)
 	o.progress = f.Progress(cmd)
 	o.conn = f.ConnectServer(cmd)

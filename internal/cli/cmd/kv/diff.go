@@ -35,7 +35,7 @@ func newDiffCommand(f *cli.Factory) *cobra.Command {
 		Short: "Compare keys between two prefixes or clusters",
 		Long: `Compare the values and flags of the keys under PREFIX with the keys under OTHER.
 Use --against-context to compare with another cluster, or --against-datacenter
-to compare with another datacenter. In both cases, OTHER defaults to PREFIX.
+to compare with another datacenter. With either flag, OTHER defaults to PREFIX.
 
 Keys are marked "-" if they exist only under PREFIX, "+" if they exist only
 under OTHER, and "~" if they differ. Values are hidden because they may contain

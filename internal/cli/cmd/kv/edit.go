@@ -33,14 +33,14 @@ func newEditCommand(f *cli.Factory) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "edit [options] KEY",
 		Short: "Edit a value in your editor",
-		Long: `Open a key's value in $VISUAL, $EDITOR or vi, and save the result unless the
-key was modified in the meantime. The key is created if it does not exist, and
-its flags are preserved. A trailing newline added by the editor is removed if
-the original value did not have one.
+		Long: `Open a key's value in $VISUAL, $EDITOR or vi, and save the result. A missing key
+is created, and an existing key keeps its flags. A trailing newline added by the
+editor is removed if the original value did not have one.
 
-If the key was modified concurrently (exit code 14) or the write fails, nothing
-is written and both values are shown. Your edits are saved in a file that only
-you can read; use -draft FILE to resume.`,
+If another client changes the key while you edit, nothing is written and the
+exit code is 14. Whenever a write fails, the command shows the stored value and
+your version, and saves your version in a private file. To resume editing, pass
+that file to -draft.`,
 		Example: `ctl kv edit config/limit
 EDITOR="code --wait" ctl kv edit config/nginx
 ctl kv edit -draft /tmp/ctl-edit-1/limit config/limit`,

@@ -37,8 +37,9 @@ func newGetCommand(f *cli.Factory) *cobra.Command {
 		Use:        "get [options] [KEY or PREFIX]",
 		SuggestFor: []string{"read", "cat"},
 		Short:      "Read a key or all keys under a prefix",
-		Long: `Print the value of a key, followed by a newline. With --recurse, print every key
-that starts with the prefix as key:value. With --keys, print only the key names.`,
+		Long: `Print the value of a key, followed by a newline. With --recurse, print a
+key:value line for every key that starts with the prefix. With --keys, print
+only the key names.`,
 		Example: `ctl kv get config/limit
 ctl kv get -detailed config/limit
 ctl kv get -recurse config/
@@ -52,7 +53,8 @@ ctl kv get -watch -once -timeout 10m config/limit`,
 	flags.BoolVar(&o.detailed, "detailed", false, "include indexes, flags, session and expiration time")
 	flags.BoolVar(&o.keys, "keys", false, "list key names without their values")
 	flags.BoolVar(&o.recurse, "recurse", false, "read all keys that start with the prefix")
-	flags.StringVar(&o.separator, "separator", "/", "with --keys, only list names up to this separator `STRING`")
+	flags.StringVar(&o.separator, "separator", "/", "with --keys, truncate each key name at the first `STRING` "+
+		"after the prefix")
 	flags.Uint64Var(&o.atIndex, "at", 0, "show the value at this `INDEX`, if it is still in the key's history")
 	o.out = f.Output(cmd)
 	o.conn = f.ConnectServer(cmd)

@@ -189,8 +189,9 @@ func newPurgeCommand(f *cli.Factory) *cobra.Command {
 		Use:   "purge [options] KEY",
 		Short: "Delete a key's version history",
 		Long: `Delete the previous versions of a key, for example after writing a secret to it
-by mistake. The current value is not affected, so overwrite or delete the key
-first. Existing snapshots still contain the old versions.`,
+by mistake. The current value is not purged. If it contains the secret,
+overwrite or delete the key first. Existing snapshots still contain the old
+versions.`,
 		Example: `ctl kv delete config/password
 ctl kv purge config/password`,
 		RunE: func(cmd *cobra.Command, args []string) error {

@@ -32,15 +32,16 @@ func newMirrorCommand(f *cli.Factory) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "mirror [options] [PREFIX [TARGET]]",
 		Short: "Replicate keys from another datacenter",
-		Long: `Without arguments, list the mirrors running on the leader (kv_mirrors in the
-server configuration) and their replication lag.
+		Long: `A mirror replicates KV keys from another datacenter. Without arguments, this
+command lists the mirrors that the leader runs, with their replication lag.
+Define these mirrors in the kv_mirrors server setting.
 
 With -from, run a mirror until interrupted. The mirror copies the keys under
 PREFIX from another datacenter to this one, then replicates every change. To
 store the replicated keys under a different prefix, specify TARGET.
 
-The mirror owns every key under TARGET and deletes any that do not exist in the
-source datacenter. Other keys are never changed. You can rerun the command at
+The mirror deletes any key under TARGET that does not exist in the source
+datacenter. Keys outside TARGET are never changed. You can rerun the command at
 any time; it only transfers the differences.`,
 		Example: `ctl kv mirror
 ctl kv mirror -from dc2 -dry-run config/

@@ -29,10 +29,11 @@ func newExportCommand(f *cli.Factory) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "export [options] [PREFIX]",
 		Short: "Export the keys under a prefix as JSON",
-		Long: `Export every key that starts with PREFIX, including flags and values, as JSON for
-"ctl kv import". If PREFIX is omitted, all keys are exported. Exports of more
-than 10,000 keys are read page by page; for a consistent point-in-time copy, use
-"ctl snapshot save".`,
+		Long: `Export every key that starts with PREFIX, including flags and values, as JSON
+for "ctl kv import". If PREFIX is omitted, all keys are exported.
+
+An export of more than 10,000 keys takes several requests, so keys can change
+while it runs. For a point-in-time copy, use "ctl snapshot save".`,
 		Example: `ctl kv export > keys.json
 ctl kv export config/ > config.json`,
 		RunE: func(cmd *cobra.Command, args []string) error {

@@ -63,7 +63,8 @@ acquire the lock.
     receive SIGTERM immediately and SIGKILL within 5s.
   - If ctl itself is killed, the processes are also killed.
 
-Descendants that leave the child's process group are only tracked on Linux.`,
+On systems other than Linux, a process that leaves the child's process group is
+not terminated.`,
 		Example: `ctl lock deploy ./deploy.sh
 ctl lock -try 10s backup ./backup.sh      # give up after 10 s
 ctl lock -n 3 workers ./work.sh           # at most 3 at the same time`,
@@ -75,10 +76,10 @@ ctl lock -n 3 workers ./work.sh           # at most 3 at the same time`,
 	flags.StringVar(&o.name, "name", "", "session `NAME` (default: generated from the command)")
 	flags.DurationVar(&o.tryTimeout, "try", 0, "maximum `DURATION` to wait for the lock; 0 waits forever")
 	flags.DurationVar(&o.timeout, "timeout", 0, "older alias for -try")
-	flags.IntVar(&o.retries, "monitor-retry", 3, "`NUMBER` of retries (ignored; requests are retried until the session deadline)")
+	flags.IntVar(&o.retries, "monitor-retry", 3, "accepted for compatibility; `NUMBER` has no effect")
 	flags.BoolVar(&o.childExitCode, "child-exit-code", false, "exit with code 2 instead of 0 if the child process fails")
 	flags.BoolVar(&o.passStdin, "pass-stdin", false, "pass stdin to the child process")
-	flags.BoolVar(&o.shell, "shell", true, "run CHILD as a single command line in a shell")
+	flags.BoolVar(&o.shell, "shell", true, "run the command in a shell")
 	flags.BoolVar(&o.verbose, "verbose", false, "print each step")
 	o.conn = f.ConnectServer(cmd)
 	return cmd

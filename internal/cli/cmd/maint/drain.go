@@ -38,16 +38,16 @@ func NewDrainCommand(f *cli.Factory) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "drain [options] NODE",
 		Short: "Put any node into maintenance mode and wait for DNS",
-		Long: `Put a node into maintenance mode from any host. The command first lists the
-services that would be left without a healthy instance and asks you to confirm.
-It then waits until the node's instances disappear from the catalog and from the
-queried agent's DNS responses. Caching resolvers may keep returning them until
-the TTL expires.
+		Long: `Put a node into maintenance mode. You can run this command on any host. The
+command first lists the services that would be left without a healthy instance
+and asks you to confirm. It then waits until the node's instances disappear from
+the catalog and from the queried agent's DNS responses. Caching resolvers may
+keep returning the instances until the TTL expires.
 
 Only the agent on a node can change that node's maintenance mode. If the node
-has "remote_operations": true in its configuration, the queried agent forwards the
-request. Otherwise, the command connects directly to the node's HTTP API, using
-the node's address and the queried agent's port. Use -addr to specify a
+has "remote_operations": true in its configuration, the agent that you connect
+to forwards the request. Otherwise, the command connects directly to the node's
+HTTP API, assuming that all agents use the same port. Use -addr to specify a
 different address.
 
 Use -undo to end maintenance mode. If no agent is running on the node, -undo

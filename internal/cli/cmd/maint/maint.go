@@ -53,7 +53,7 @@ ctl maint -enable -node n2 -service web1`,
 	flags.BoolVar(&o.disable, "disable", false, "disable maintenance mode")
 	flags.StringVar(&o.reason, "reason", "", "`TEXT` describing the reason for the maintenance, shown to other operators")
 	flags.StringVar(&o.service, "service", "", "`ID` of the service instance (default: the whole node)")
-	flags.StringVar(&o.node, "node", "", "`NAME` of a remote node; see \"ctl drain -h\" for how ctl connects to the node")
+	flags.StringVar(&o.node, "node", "", "`NAME` of a remote node; see \"ctl drain -h\" for connection requirements")
 	o.conn = f.Connect(cmd)
 	o.change = f.Change(cmd, o.conn)
 	o.conn.CompleteFlag(cmd, "service", agentconn.InstanceIDs)

@@ -35,11 +35,13 @@ func NewCommand(f *cli.Factory) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "migrate [options] -from ADDRESS",
 		Short: "Migrate data from a Consul cluster",
-		Long: `Copy KV keys, policies, roles, tokens (including SecretIDs), auth methods,
-config entries, intentions, prepared queries and external nodes from a Consul or
-ctl cluster to this cluster. The command is safe to run again, and resumes if it
-was interrupted. Objects that already exist in the new cluster with different
-contents are skipped and listed.
+		Long: `Copy data from a Consul or ctl cluster to this cluster: KV keys, policies,
+roles, tokens (including SecretIDs), auth methods, config entries, intentions,
+prepared queries and external nodes.
+
+The command is safe to run again, and resumes if it was interrupted. Objects
+that already exist in the new cluster with different contents are skipped and
+listed.
 
 With -watch, the command keeps replicating changes from the old cluster until
 interrupted. It also mirrors each cluster's services into the other, so that
@@ -47,8 +49,8 @@ clients can discover all instances while you move agents one at a time. When
 you are done, run the command with -finish to remove the mirrored services.
 
 You need a management token for each cluster. Locks, sessions, service mesh
-certificates and services registered by agents are not copied. The applications
-and agents that own them re-create them.`,
+certificates and services registered by agents are not copied. Your applications
+and agents re-create them in the new cluster.`,
 		Example: `ctl migrate -from http://10.0.0.1:8500 -from-token-file old.token -dry-run
 ctl migrate -from http://10.0.0.1:8500 -from-token-file old.token -watch
 ctl migrate -from http://10.0.0.1:8500 -from-token-file old.token -finish
@@ -60,7 +62,8 @@ consul snapshot decode backup.snap | ctl migrate -snapshot -`,
 	flags.StringVar(&o.from, "from", "", "`ADDRESS` of an agent in the old cluster, or a context name")
 	flags.StringVar(&o.token, "from-token", "", "management `TOKEN` for the old cluster")
 	flags.StringVar(&o.tokenFile, "from-token-file", "", "`FILE` that contains the management token for the old cluster")
-	flags.StringVar(&o.caFile, "from-ca-file", "", "CA certificate `FILE` for the old cluster; use a context for other connection settings")
+	flags.StringVar(&o.caFile, "from-ca-file", "", "CA certificate `FILE` for the old cluster; for other TLS "+
+		"settings, pass a context name to -from")
 	flags.StringVar(&o.snapshot, "snapshot", "", "migrate from a `FILE` that contains the output of \"consul snapshot decode\", or - for stdin")
 	flags.BoolVar(&o.follow, "watch", false, "replicate changes and mirror services between the clusters until interrupted")
 	flags.BoolVar(&o.follow, "follow", false, "former name of -watch")

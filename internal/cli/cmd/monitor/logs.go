@@ -44,10 +44,10 @@ func NewLogsCommand(f *cli.Factory) *cobra.Command {
 prefixed with the node name. If an agent restarts, its log stream resumes
 automatically. The command works even if the cluster has no leader.
 
-The queried agent relays the logs of nodes that have "remote_operations": true in
-their configuration. For other nodes, the command connects directly to the HTTP
-API, using the node's address and the queried agent's port. Unreachable agents
-are reported and skipped.`,
+If a node has "remote_operations": true in its configuration, its logs are
+relayed by the agent that you connect to. Otherwise, the command connects
+directly to the node's HTTP API, assuming that all agents use the same port.
+Unreachable agents are reported and skipped.`,
 		Example: `ctl logs s1 s2 s3
 ctl logs -log-level debug n1
 ctl logs -log-json s1 s2 | jq 'select(."@level" == "error")'`,

@@ -49,13 +49,14 @@ Traffic between hosts is encrypted and authenticated, and requests without a
 token are denied. Run DIR/install.sh to copy the files to the hosts over SSH and
 start the agents. See DIR/README.md for a description of each file.
 
-Specify each host as [NAME=][USER@]HOST, where HOST is an IP address or hostname
-that is reachable from the other hosts and over SSH.
+Specify each host as [NAME=][USER@]HOST, for example web=admin@10.0.0.4. HOST is
+an IP address or hostname. It must accept SSH connections and be reachable from
+the other hosts.
 
-Use -add to add hosts to the running cluster that was created from DIR. The
-command prints an invitation for each new host. To install the agent without
-SSH, run "ctl init -join" with the invitation on that host. An invitation can be
-used once and expires after one hour.`,
+To add hosts to a running cluster, use -add with the cluster's DIR. For each new
+host, the command prints an invitation: a single-use code that expires after one
+hour. To install the agent without SSH, run "ctl init -join INVITATION" on the
+new host.`,
 		Example: `ctl init -servers 10.0.0.1,10.0.0.2,10.0.0.3 -clients web=10.0.0.4 my-cluster
 ctl init -add -clients db=10.0.0.5 my-cluster
 ctl init -join INVITATION       # on the new host, as root
@@ -68,8 +69,8 @@ ctl init -renew my-cluster      # renew the certificates`,
 	fl.StringSliceVar(&o.clients, "clients", nil, "comma-separated `HOSTS` to run client agents on")
 	fl.StringVar(&o.datacenter, "datacenter", "dc1", "datacenter `NAME` for the new cluster")
 	fl.BoolVar(&o.add, "add", false, "add or replace hosts in the cluster defined in DIR")
-	fl.StringVar(&o.join, "join", "", "install the agent on this host from an `INVITATION`, @FILE, or - for stdin; with DIR, "+
-		"only write the files there")
+	fl.StringVar(&o.join, "join", "", "install the agent on this host using an `INVITATION` code from -add (or "+
+		"@FILE, or - for stdin); if you pass DIR, write the files to DIR without installing")
 	fl.BoolVar(&o.renew, "renew", false, "renew the certificates for all hosts in DIR")
 	o.change = f.FileChange(cmd)
 	return cmd

@@ -14,11 +14,12 @@ func newReplicationAcceptCommand(f *cli.Factory) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "accept [options] SOURCE",
 		Short: "Resume replication from a rebuilt datacenter",
-		Long: `Resume replication from datacenter SOURCE after it was rebuilt as a new
-cluster. Run this command in the datacenter that replicates from SOURCE. The
-replicated data is replaced with the new cluster's data. This affects all KV
-keys mirrored from SOURCE. If SOURCE is the primary datacenter, it also affects
-ACLs, config entries, intentions and the CA root.
+		Long: `Resume replication after the datacenter SOURCE has been rebuilt as a new
+cluster. Run this command in the datacenter that replicates from SOURCE.
+
+The new cluster's data replaces all previously replicated data, including KV
+keys mirrored from SOURCE. If SOURCE is the primary datacenter, ACLs, config
+entries, intentions and the CA root are also replaced.
 
 To keep the existing data, restore a snapshot of the old cluster in SOURCE
 instead. Replication then resumes automatically.

@@ -27,7 +27,7 @@ func newUsageInstancesCommand(f *cli.Factory) *cobra.Command {
 		Use:   "instances [options]",
 		Short: "Count services, service instances and nodes",
 		Long: `Count services, service instances and nodes. As in Consul, billable instances
-exclude proxies, gateways and the servers themselves.`,
+exclude proxies, gateways and the built-in consul service.`,
 		Example: `ctl operator usage instances
 ctl operator usage instances -all-datacenters -format json`,
 		Args: cli.NoArguments,

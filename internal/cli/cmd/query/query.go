@@ -140,9 +140,9 @@ func newExplainCommand(f *cli.Factory) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "explain [options] NAME",
 		Short: "Show which prepared query a name resolves to",
-		Long: `Show which prepared query a name resolves to. This is either the query with that
-exact name or the template with the longest matching prefix, shown with its
-variables filled in.`,
+		Long: `Show which prepared query a name resolves to. A query with that exact name takes
+precedence. Otherwise, the template with the longest matching prefix is shown,
+with its variables filled in.`,
 		Example: `ctl query explain geo-db-main`,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			name, err := queryNameArg(cmd, args)

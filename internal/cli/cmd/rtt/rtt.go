@@ -43,8 +43,8 @@ func NewCommand(f *cli.Factory) *cobra.Command {
 		Use:   "rtt [options] NODE [NODE]",
 		Short: "Estimate the round-trip time between two nodes",
 		Long: `Estimate the round-trip time between two nodes in the datacenter from their
-network coordinates. The second node defaults to the queried agent. No traffic
-is sent to the nodes. With -wan, specify servers in any datacenter as
+network coordinates. The second node defaults to the agent that you connect to.
+No traffic is sent to the nodes. With -wan, specify servers in any datacenter as
 NODE.DATACENTER.`,
 		Example: `ctl rtt n1 n2
 ctl rtt n1                  # from the queried agent

@@ -19,8 +19,8 @@ const exportedServicesEntryName = "default"
 func newExportCommand(f *cli.Factory) *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "export [options]", Short: "Export a service to cluster peers", Args: cli.NoArguments,
-		Long: `Export a service to cluster peers by adding them as consumers in the
-exported-services config entry. To remove a consumer, update the entry with
+		Long: `Export a service to cluster peers. The command adds each peer as a consumer in
+the exported-services config entry. To remove a consumer, update the entry with
 "ctl config write". To set up cluster peering, use "ctl peering".`,
 		Example: "ctl services export -name web -consumer-peers east,west",
 	}

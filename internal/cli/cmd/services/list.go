@@ -224,10 +224,10 @@ func newShowCommand(f *cli.Factory) *cobra.Command {
 		Use:        "show [options] NAME",
 		SuggestFor: []string{"describe", "get", "info", "inspect", "read", "status"},
 		Short:      "Show a service's instances and failing checks",
-		Long: `Show the address and health of each instance of a service, along with any service
-or node checks that are not passing and the reason for each. To see the full
-check output, run "ctl health service -o wide". The JSON output matches
-/v1/health/service. Use -peer to show instances imported from a cluster peer.`,
+		Long: `Show the address and health of each instance of a service, and explain any
+service or node check that is not passing. To see the full check output, run
+"ctl health service -o wide". The JSON output matches /v1/health/service. Use
+-peer to show instances imported from a cluster peer.`,
 		Example: `ctl services show web
 ctl services show -peer west web
 ctl services show -tag v1 web

@@ -64,8 +64,9 @@ definitions in JSON or HCL, in the same format as the agent configuration; use
 deregister them.
 
 You can pass the service name as an argument, together with a flag such as
--port. However, an argument that contains a dot or a slash, or that matches an
-existing file, is treated as a file name. Use -name for such service names.`,
+-port. However, the argument is treated as a file name if it contains a dot or a
+slash, or if that file exists. To register a service with a name such as web.v2,
+use -name web.v2.`,
 		Example: `ctl services register web -port=8080 -tag=v1
 ctl services register -name=web -port=8080 -check-tcp=127.0.0.1:8080
 ctl services register web.json db.hcl`,
@@ -158,8 +159,9 @@ func newDeregisterCommand(f *cli.Factory) *cobra.Command {
 registered from. Services defined in the agent's configuration files are
 registered again on the next reload.
 
-An argument that contains a dot or a slash, or that matches an existing file,
-is treated as a file name. Use -id for such service IDs.
+An argument is treated as a file name if it contains a dot or a slash, or if
+that file exists. To deregister a service with an ID such as web.1, use -id
+web.1.
 
 Use --node to remove a service on another node from the catalog. If that node
 has an agent, the agent also deregisters the service, either immediately or when

@@ -110,7 +110,8 @@ ctl kv put -acquire -session=$(ctl session create) deploy/lock me`,
 	flags.StringVar(&s.Name, "name", "", "human-readable `NAME` for the session")
 	flags.StringVar(&s.Node, "node", "", "`NODE` to bind the session to (default: the agent's node)")
 	flags.DurationVar(&ttl, "ttl", 0, "`DURATION` after which the session can expire unless renewed; 0 disables the TTL")
-	flags.DurationVar(&delay, "lock-delay", 15*time.Second, "`DURATION` before the session's locks can be reacquired after it is invalidated")
+	flags.DurationVar(&delay, "lock-delay", 15*time.Second, "after the session is invalidated, block its locks "+
+		"from being acquired for this `DURATION`")
 	flags.StringVar(&s.Behavior, "behavior", "release", "`ACTION` to take on locked keys when the session is invalidated: release or delete")
 	conn = f.ConnectServer(cmd)
 	change = f.Change(cmd, conn)

@@ -89,9 +89,9 @@ The file is created only after the snapshot has been fully downloaded and
 verified. With -stale, any server can respond, even if the cluster has no
 leader.
 
-FILE can be a pipe, a device, or - for stdout. In these cases the snapshot is
-written before it is verified, so check the exit code. Symbolic links are
-followed.`,
+FILE can be a pipe, a device, or - for stdout. With these outputs, the snapshot
+is written before it is verified, so check the exit code before you use it.
+Symbolic links are followed.`,
 		Example: `ctl snapshot save backup.snap
 ctl snapshot save -append-filename version,dc backup.snap
 ctl snapshot save - | ssh vault01 'cat > backup.snap'`,
@@ -212,8 +212,8 @@ save". The snapshot is verified before anything changes. All data written since
 the snapshot was taken is lost, but agents register their services and health
 checks again. The set of servers in the cluster does not change.
 
-FILE can be a pipe, or - for stdin. In these cases the snapshot is first copied
-to a temporary file.`,
+If FILE is a pipe, or - for stdin, the snapshot is first copied to a temporary
+file.`,
 		Example: `ctl snapshot restore backup.snap`,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if len(args) != 1 {

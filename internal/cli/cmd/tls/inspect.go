@@ -48,11 +48,13 @@ func newInspectCommand(f *cli.Factory) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "inspect [options] FILE|HOST:PORT...",
 		Short: "Inspect and verify TLS certificates",
-		Long: `Show the certificates in a file or presented by a TLS endpoint, including their
-names, validity period, key and the cluster roles they are valid for. With
--ca-file, also verify that the first certificate was issued by that CA. The exit
-code is 1 if a certificate has expired, is not yet valid or was issued by a
-different CA.
+		Long: `Show the certificates from a file or a TLS endpoint. The output includes each
+certificate's names, validity period and key, and the cluster roles it is valid
+for.
+
+With -ca-file, the command also verifies that the CA issued the first
+certificate. The exit code is 1 if a certificate has expired, is not yet valid
+or was issued by a different CA.
 
 If a file contains a private key, the key is not shown. The command checks that
 the key matches the certificate in the same file.`,

@@ -53,7 +53,7 @@ func newWaitCommand(f *cli.Factory, pollInterval, retryDelay time.Duration) *cob
 	cmd := &cobra.Command{
 		Use:   "wait [options] CONDITION",
 		Short: "Wait for a leader, members, a healthy service or a key",
-		Long: `Wait until a condition is met, then print it and exit. Conditions:
+		Long: `Wait until a condition is met, then print it and exit. CONDITION is one of:
 
   leader                      the cluster has a leader
   members=N, members>=N       exactly N, or at least N, members are alive

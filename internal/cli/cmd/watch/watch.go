@@ -38,15 +38,16 @@ func NewCommand(f *cli.Factory) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "watch [options] [CHILD...]",
 		Short: "Watch for changes and run a handler",
-		Long: `Run a handler command with the current result of a query, and again whenever the
-result changes. The handler receives the result as JSON on stdin and its index
-in CONSUL_INDEX. Without a handler or -post, print the result once and exit.
+		Long: `Watch a query and run a handler command, once at startup and again whenever the
+result changes. The handler receives the result as JSON on stdin and the
+result's index in CONSUL_INDEX. If you specify neither a handler nor -post, the
+command prints the result once and exits.
 
 The watch keeps running if the agent becomes unreachable or a -post request
 fails. If the handler command fails, the watch exits with code 1.
 
-Types: key, keyprefix, services, nodes, service, checks, connect_roots,
-connect_leaf, agent_service, event.`,
+Set -type to one of: key, keyprefix, services, nodes, service, checks,
+connect_roots, connect_leaf, agent_service, event.`,
 		Example: `ctl watch -type=key -key=app/color cat
 ctl watch -type=service -service=web -passingonly ./reload.sh
 ctl watch -type=checks -state=critical
@@ -55,7 +56,7 @@ ctl watch -type=nodes -post http://127.0.0.1:9000/nodes`,
 	}
 	argv.StopFlagsAtFirstArg(cmd)
 	flags := cmd.Flags()
-	flags.StringVar(&o.plan.Type, "type", "", "watch `TYPE`, from the list above")
+	flags.StringVar(&o.plan.Type, "type", "", "`TYPE` of data to watch, such as key or service")
 	flags.StringVar(&o.plan.Key, "key", "", "`KEY` to watch (for -type=key)")
 	flags.StringVar(&o.plan.Prefix, "prefix", "", "key `PREFIX` to watch (for -type=keyprefix)")
 	flags.StringVar(&o.plan.Service, "service", "", "service `NAME` to watch (for -type=service or -type=checks)")
@@ -65,7 +66,7 @@ ctl watch -type=nodes -post http://127.0.0.1:9000/nodes`,
 	flags.StringVar(&o.plan.ServiceID, "service-id", "", "`ID` of the local service to watch (for -type=agent_service)")
 	flags.StringVar(&o.plan.Name, "name", "", "event `NAME` to watch (for -type=event)")
 	flags.StringVar(&o.plan.Filter, "filter", "", "filter the results with this `EXPRESSION`")
-	flags.BoolVar(&o.shell, "shell", true, "run CHILD as a single command line in a shell")
+	flags.BoolVar(&o.shell, "shell", true, "run the command in a shell")
 	flags.StringVar(&o.postURL, "post", "", "POST each result to this `URL` instead of running a command")
 	o.conn = f.ConnectServer(cmd)
 	return cmd
