@@ -38,13 +38,13 @@ type Config struct {
 	// requests to them.
 	Server bool `key:"server" default:"false" flag:"server" debug:"ServerMode"`
 	// Let this server elect itself leader of a new single-server cluster. Set this on at most one server per
-	// datacenter. Prefer bootstrap_expect.
+	// datacenter. In most cases, use bootstrap_expect instead.
 	Bootstrap bool `key:"bootstrap" default:"false" flag:"bootstrap"`
 	// Number of servers to wait for before electing the first leader of a new cluster. Must be the same on all servers.
-	// A value of 1 is equivalent to bootstrap.
+	// A value of 1 is the same as setting bootstrap to true.
 	BootstrapExpect int `key:"bootstrap_expect" default:"0" flag:"bootstrap-expect"`
-	// Datacenter name, converted to lowercase. It can contain letters, digits, - and _, but underscores are not valid
-	// in certificate names.
+	// Datacenter name, converted to lowercase. It can contain letters, digits, dashes and underscores. Avoid
+	// underscores if you use TLS, because they are not valid in certificate names.
 	Datacenter string `key:"datacenter" default:"dc1" flag:"datacenter"`
 	// Name of the primary datacenter, which is authoritative for ACLs, config entries, intentions and the root
 	// certificate. Secondary datacenters replicate from it. Must be the same on all agents in all datacenters.
@@ -59,11 +59,13 @@ type Config struct {
 	NodeID string `key:"node_id" derived:"the ID stored in data_dir, or a random ID" flag:"node-id"`
 	// Do not derive the node ID from the host ID.
 	DisableHostNodeID bool `key:"disable_host_node_id" default:"true" flag:"disable-host-node-id"`
-	// Key/value metadata to store with this node in the catalog, up to 64 pairs. Keys are limited to 128 bytes of
-	// [A-Za-z0-9_-] and cannot start with consul-. Values are limited to 512 bytes.
+	// Key/value metadata to store with this node in the catalog, up to 64 pairs. Keys can contain letters, digits,
+	// dashes and underscores, and cannot start with "consul-". The maximum size is 128 bytes for a key and 512 bytes
+	// for a value.
 	NodeMeta map[string]string `key:"node_meta" flag:"node-meta" reload:"yes"`
 
-	// Address to bind to for gossip and RPC. Either an IP address or a template that resolves to a single address.
+	// Address to bind to for gossip and RPC. Either an IP address or a go-sockaddr template that resolves to a single
+	// address.
 	BindAddr string `key:"bind_addr" default:"0.0.0.0" flag:"bind"`
 	// Space-separated list of addresses to bind the HTTP API and DNS server to. An empty value disables both.
 	ClientAddr string `key:"client_addr" default:"127.0.0.1" flag:"client"`
@@ -79,8 +81,8 @@ type Config struct {
 	AdvertiseAddrWANIPv4 string `key:"advertise_addr_wan_ipv4" derived:"advertise_addr_wan if it is IPv4"`
 	// IPv6 address to advertise in addition to advertise_addr_wan.
 	AdvertiseAddrWANIPv6 string `key:"advertise_addr_wan_ipv6" derived:"advertise_addr_wan if it is IPv6"`
-	// How long other agents keep this client agent in the member list after it fails. If 0, they use their own
-	// reconnect_timeout.
+	// How long this client agent stays in the member list after it fails. If 0, each of the other agents applies its
+	// own reconnect_timeout.
 	AdvertiseReconnectTimeout time.Duration `key:"advertise_reconnect_timeout" default:"0s"`
 	// Use WAN addresses in HTTP and DNS responses for nodes and services in other datacenters.
 	TranslateWANAddrs bool `key:"translate_wan_addrs" default:"false"`
@@ -92,13 +94,13 @@ type Config struct {
 	SerfLANAllowedCIDRs []string `key:"serf_lan_allowed_cidrs" flag:"serf-lan-allowed-cidrs" debug:"SerfAllowedCIDRsLAN"`
 	// CIDR ranges from which servers can join the WAN gossip pool. If empty, all addresses are allowed.
 	SerfWANAllowedCIDRs []string `key:"serf_wan_allowed_cidrs" flag:"serf-wan-allowed-cidrs" debug:"SerfAllowedCIDRsWAN"`
-	// Additional named addresses for this node. The lan and wan addresses and their _ipv4 and _ipv6 variants are added
-	// automatically.
+	// Additional named addresses for this node. The agent automatically adds lan, wan, and variants such as lan_ipv4
+	// and wan_ipv6.
 	TaggedAddresses map[string]string `key:"tagged_addresses"`
 
-	// Agents to join at startup. Each entry is an address, host:port, a template, or a provider=... string for cloud
-	// auto-join (aws, azure, gce, k8s, or exec to run a command). The agent retries until a join succeeds. The list can
-	// include the agent's own address.
+	// Agents to join at startup. Each entry is an address with an optional port, a go-sockaddr template, or a cloud
+	// auto-join string such as "provider=aws ...". The providers are aws, azure, gce, k8s and exec (which runs a
+	// command). The agent retries until a join succeeds. The list can include the agent's own address.
 	RetryJoin []string `key:"retry_join" flag:"retry-join" debug:"RetryJoinLAN"`
 	// Maximum interval between join attempts. Unlike in Consul, the interval starts short and backs off to this value.
 	RetryInterval time.Duration `key:"retry_interval" default:"30s" flag:"retry-interval" debug:"RetryJoinIntervalLAN"`
@@ -133,16 +135,16 @@ type Config struct {
 	DisableKeyringFile bool `key:"disable_keyring_file" default:"false" flag:"disable-keyring-file"`
 	// Disable network coordinates.
 	DisableCoordinates bool `key:"disable_coordinates" default:"false"`
-	// Maximum number of network coordinate updates per second that all agents combined send to the servers.
+	// Cluster-wide limit on the number of network coordinate updates that agents send to the servers per second.
 	SyncCoordinateRateTarget float64 `key:"sync_coordinate_rate_target" default:"64"`
 	// Minimum interval between network coordinate updates from this agent. The actual interval is longer in large
 	// clusters. Must be at least 100ms.
 	SyncCoordinateIntervalMin time.Duration `key:"sync_coordinate_interval_min" default:"15s"`
-	// Minimum session TTL. With a short TTL, a brief application stall can cause its session to expire. Must be at
-	// least 100ms.
+	// Minimum session TTL. With a short TTL, an application that stalls briefly can lose its session. Must be at least
+	// 100ms.
 	SessionTTLMin time.Duration `key:"session_ttl_min" default:"10s"`
 	// Maximum number of previous versions to retain for each KV key. 0 disables KV history. Higher values use more
-	// memory. The value set on the leader applies.
+	// memory. The cluster uses the current leader's setting.
 	KVHistoryMax int `key:"kv_history_max" default:"10"`
 	// Maximum total size of KV history, in bytes.
 	KVHistoryMaxBytes int `key:"kv_history_max_bytes" default:"67108864"`
@@ -151,7 +153,7 @@ type Config struct {
 	// Additional DNS domain that serves the same records as the main domain.
 	AltDomain string `key:"alt_domain" flag:"alt-domain" debug:"DNSAltDomain"`
 	// Upstream DNS servers that resolve queries for other domains. Each entry is an IP address with an optional port
-	// (default 53), or a template. Queries for the agent's own domains are never forwarded.
+	// (default 53), or a go-sockaddr template. Queries for the agent's own domains are never forwarded.
 	Recursors []string `key:"recursors" flag:"recursor" reload:"yes" debug:"DNSRecursors"`
 
 	// Log level: TRACE, DEBUG, INFO, WARN or ERROR (case-insensitive).
@@ -159,7 +161,7 @@ type Config struct {
 	// Write logs in JSON format.
 	LogJSON bool `key:"log_json" default:"false" flag:"log-json" debug:"Logging.LogJSON"`
 	// Also write logs to this file. If the path is an existing directory or ends with a slash, logs go to ctl.log in
-	// that directory. Unlike in Consul, an existing directory does not need the trailing slash.
+	// that directory. (Consul requires the trailing slash.)
 	LogFile string `key:"log_file" flag:"log-file" debug:"Logging.LogFilePath"`
 	// Rotate the log file when it reaches this size in bytes. 0 means no limit.
 	LogRotateBytes int `key:"log_rotate_bytes" default:"0" flag:"log-rotate-bytes" debug:"Logging.LogRotateBytes"`
@@ -190,8 +192,9 @@ type Config struct {
 	DefaultQueryTime time.Duration `key:"default_query_time" default:"300s" flag:"default-query-time"`
 	// Maximum wait time for blocking queries.
 	MaxQueryTime time.Duration `key:"max_query_time" default:"600s" flag:"max-query-time"`
-	// Allow stale reads for catalog and health requests that do not specify a consistency mode. Any server that has
-	// heard from the leader within this duration can respond. 0 disables this behavior.
+	// Maximum staleness for catalog and health requests that do not specify a consistency mode. For example, with "5s",
+	// any server that has heard from the leader in the last 5 seconds can respond. If 0, these requests go to the
+	// leader.
 	DiscoveryMaxStale time.Duration `key:"discovery_max_stale" default:"0s"`
 	// Gossip protocol version: 2 or 3.
 	Protocol int `key:"protocol" default:"2" flag:"protocol" debug:"RPCProtocol"`
@@ -219,13 +222,14 @@ type Config struct {
 	EnableScriptChecks bool `key:"enable_script_checks" default:"false" flag:"enable-script-checks" debug:"EnableRemoteScriptChecks"`
 	// Allow script checks only if they are defined in configuration files.
 	EnableLocalScriptChecks bool `key:"enable_local_script_checks" derived:"the value of enable_script_checks" flag:"enable-local-script-checks"`
-	// Average delay before a health check is synced to the catalog when only its output has changed. Failure reasons
-	// are synced immediately unless they change very often. 0 syncs every change immediately.
+	// Average delay before the agent syncs a health check's new output to the catalog if the check's status has not
+	// changed. A new reason for a failure is synced immediately, unless the reason changes very often. If 0, every
+	// change is synced immediately.
 	CheckUpdateInterval time.Duration `key:"check_update_interval" default:"5m"`
 	// Maximum size of stored health check output, in bytes.
 	CheckOutputMaxSize int `key:"check_output_max_size" default:"4096" flag:"check_output_max_size"`
-	// Allow HTTP checks to follow redirects to a different host or port. Because the response appears in the check
-	// output, a checked service could use a redirect to read data that only the agent can reach.
+	// Allow HTTP checks to follow redirects to a different host or port. This is a security risk: a service could
+	// redirect its check to a URL that only the agent can reach, and then read the response in the check output.
 	CheckRedirectsToOtherHosts bool `key:"check_redirects_to_other_hosts" default:"false"`
 	// CIDR ranges that HTTP, TCP, UDP, gRPC and HTTP/2 checks are allowed to connect to. If set, HTTP checks do not use
 	// a proxy. If empty, all addresses are allowed.
@@ -238,9 +242,10 @@ type Config struct {
 
 	// Apply service-defaults and proxy-defaults config entries to the proxies registered with this agent.
 	EnableCentralServiceConfig bool `key:"enable_central_service_config" default:"true"`
-	// Allow operators to set maintenance mode on this node and its services, and to stream its logs, through any agent
-	// in the datacenter. The agent keeps a connection open to a server, so its own HTTP API does not have to be
-	// reachable. Without ACLs, anyone who can reach the HTTP API of any agent can perform these operations.
+	// Allow operators to manage this node through any agent in the datacenter. Operators can stream this agent's logs
+	// and put the node or its services into maintenance mode. Requests arrive through a server, so this agent's HTTP
+	// API does not have to be reachable. Without ACLs, anyone who can reach any agent's HTTP API can perform these
+	// operations.
 	RemoteOperations bool `key:"remote_operations" default:"false" debug:"RemoteActs"`
 
 	// Access control list (ACL) settings.
@@ -288,9 +293,9 @@ type Config struct {
 	XDS XDS `key:"xds"`
 	// Service mesh config entries.
 	ConfigEntries Entries `key:"config_entries"`
-	// Whether to allow or deny traffic between services when no intention matches. If unset, acl.default_policy applies
-	// when ACLs are enabled, and traffic is allowed otherwise. Set this on the servers; client agents use the servers'
-	// value.
+	// Whether to allow or deny traffic between services when no intention matches. If unset, a cluster with ACLs uses
+	// acl.default_policy, and a cluster without ACLs allows the traffic. Set this on the servers; client agents use the
+	// servers' value.
 	DefaultIntentionPolicy string `key:"default_intention_policy"`
 	// Web UI settings.
 	UI UI `key:"ui_config"`

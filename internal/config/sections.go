@@ -16,8 +16,8 @@ type Ports struct {
 	HTTPS int `key:"https" default:"-1" flag:"https-port" debug:"HTTPSPort"`
 	// Plaintext gRPC port that serves xDS to Envoy proxies. Typically 8502.
 	GRPC int `key:"grpc" default:"-1" flag:"grpc-port" debug:"GRPCPort"`
-	// gRPC TLS port that servers use for cluster peering. Typically 8503. Set this on all servers in a cluster that
-	// generates peering tokens. If the agent has a certificate (tls.grpc), this port also serves xDS.
+	// gRPC TLS port that servers use for cluster peering. Typically 8503. To generate peering tokens, set this port on
+	// all servers. If the agent has a certificate (tls.grpc), this port also serves xDS.
 	GRPCTLS int `key:"grpc_tls" default:"-1" flag:"grpc-tls-port" debug:"GRPCTLSPort"`
 	// LAN gossip port (UDP and TCP). Cannot be disabled.
 	SerfLAN int `key:"serf_lan" default:"8301" flag:"serf-lan-port" debug:"SerfPortLAN"`
@@ -25,13 +25,13 @@ type Ports struct {
 	SerfWAN int `key:"serf_wan" default:"8302" flag:"serf-wan-port" debug:"SerfPortWAN"`
 	// Port for Raft and RPC traffic. Servers only. Cannot be disabled.
 	Server int `key:"server" default:"8300" flag:"server-port" debug:"ServerPort"`
-	// Start of the port range for sidecar proxies that do not specify a port. Set both ends of the range to 0 to
-	// disable automatic assignment; every sidecar must then specify its port.
+	// Start of the port range for sidecar proxies that do not specify a port. To disable automatic port assignment, set
+	// both sidecar_min_port and sidecar_max_port to 0.
 	SidecarMin int `key:"sidecar_min_port" default:"21000" debug:"ConnectSidecarMinPort"`
 	// End of the port range for sidecar proxies that do not specify a port.
 	SidecarMax int `key:"sidecar_max_port" default:"21255" debug:"ConnectSidecarMaxPort"`
-	// Start of the port range for health checks exposed through a proxy with expose.checks. Set both ends of the range
-	// to 0 to make checks connect directly to their services.
+	// Start of the port range for health checks exposed through a proxy with expose.checks. If expose_min_port and
+	// expose_max_port are both 0, checks bypass the proxy and connect directly to the service.
 	ExposeMin int `key:"expose_min_port" default:"21500" debug:"ExposeMinPort"`
 	// End of the port range for exposed health checks.
 	ExposeMax int `key:"expose_max_port" default:"21755" debug:"ExposeMaxPort"`
@@ -60,7 +60,7 @@ type Peering struct {
 
 // Audit configures the audit log. The settings are those of Consul Enterprise, except reads.
 type Audit struct {
-	// Log every request to this agent's HTTP API that can make a change. Each entry records the caller, operation,
+	// Record every write request to this agent's HTTP API in an audit log. Each entry records the caller, operation,
 	// source address and result, but never secrets or values. Enable this on every agent.
 	Enabled bool `key:"enabled" default:"false" debug:"AuditEnabled"`
 	// Also log read-only requests. Consul always logs them.
@@ -99,8 +99,9 @@ type DNS struct {
 	MaxStale time.Duration `key:"max_stale" default:"87600h" reload:"yes" debug:"DNSMaxStale"`
 	// TTL for node and address lookups, in whole seconds.
 	NodeTTL time.Duration `key:"node_ttl" default:"0s" reload:"yes" debug:"DNSNodeTTL"`
-	// TTLs for service lookups, keyed by service name. A trailing * matches by prefix. An exact match takes precedence,
-	// followed by the longest prefix.
+	// TTLs for service lookups, keyed by service name. A key such as "web*" matches every service whose name starts
+	// with web. If several keys match, an exact name takes precedence over prefixes, and a longer prefix over a shorter
+	// one.
 	ServiceTTL map[string]string `key:"service_ttl" reload:"yes" debug:"DNSServiceTTL"`
 	// Set the TC bit on truncated responses so that clients retry over TCP. Disabled by default, as in Consul.
 	EnableTruncate bool `key:"enable_truncate" default:"false" reload:"yes" debug:"DNSEnableTruncate"`
@@ -112,7 +113,8 @@ type DNS struct {
 	RecursorTimeout time.Duration `key:"recursor_timeout" default:"2s" reload:"yes" debug:"DNSRecursorTimeout"`
 	// Disable name compression in DNS responses.
 	DisableCompression bool `key:"disable_compression" default:"false" reload:"yes" debug:"DNSDisableCompression"`
-	// Maximum number of records in a UDP response to a client that does not support EDNS. Capped at 8.
+	// Maximum number of records in a UDP response to a client that does not support EDNS. Values above 8 are treated as
+	// 8.
 	UDPAnswerLimit int `key:"udp_answer_limit" default:"3" reload:"yes" debug:"DNSUDPAnswerLimit"`
 	// Maximum number of address records in a response. 0 means no limit.
 	ARecordLimit int `key:"a_record_limit" default:"0" reload:"yes" debug:"DNSARecordLimit"`
@@ -154,13 +156,13 @@ type HTTP struct {
 	BlockEndpoints []string `key:"block_endpoints" debug:"HTTPBlockEndpoints"`
 	// CIDR ranges that are allowed to call the agent's write endpoints. If empty, all addresses are allowed.
 	AllowWriteHTTPFrom []string `key:"allow_write_http_from" flag:"allow-write-http-from" debug:"AllowWriteHTTPFrom"`
-	// Hostnames that browsers can use to reach this agent over plain HTTP, such as "consul.example.com", or
-	// ".example.com" for all subdomains. IP addresses, single-label names, and names under the cluster's DNS domain,
-	// .local, .internal, .localhost and .home.arpa are always allowed. Non-browser clients are not affected. To let
-	// pages from another origin call the API, add the origin with its scheme, such as "https://dash.example.com".
+	// Hostnames that browsers can use to reach this agent over plain HTTP, such as "consul.example.com". Use
+	// ".example.com" to allow all subdomains. You do not have to list IP addresses, names without a dot, or names that
+	// end in .local, .internal, .localhost, .home.arpa or the cluster's DNS domain. To let another website call the
+	// API, list its origin, such as "https://dash.example.com". This setting affects only browsers.
 	AllowedHosts []string `key:"allowed_hosts" reload:"yes" debug:"HTTPAllowedHosts"`
-	// Headers to add to every HTTP response. Pages from an origin listed in Access-Control-Allow-Origin can call the
-	// API.
+	// Headers to add to every HTTP response. To let another website call the API, set the Access-Control-Allow-Origin
+	// header to the website's origin.
 	ResponseHeaders map[string]string `key:"response_headers" debug:"HTTPResponseHeaders"`
 	// Serve requests that specify ?cached from the agent cache.
 	UseCache bool `key:"use_cache" default:"true" debug:"HTTPUseCache"`
@@ -172,14 +174,15 @@ type HTTP struct {
 type Performance struct {
 	// How long a server keeps serving requests while leaving the cluster, so that clients can switch to another server.
 	LeaveDrainTime time.Duration `key:"leave_drain_time" default:"5s" debug:"LeaveDrainTime"`
-	// Multiplier from 1 to 10 for the Raft heartbeat (1s), election (1s) and leader lease (500ms) timeouts. Lower
-	// values detect leader failure sooner but can cause spurious elections under load. Higher values are more stable
-	// but fail over more slowly. Consul's default is 5.
+	// Multiplier for Raft timeouts, from 1 to 10. At 1, the heartbeat and election timeouts are 1s, and the leader
+	// lease timeout is 500ms. Lower values detect leader failure sooner but can cause spurious elections under load.
+	// Higher values are more stable but fail over more slowly. Consul's default is 5.
 	RaftMultiplier int `key:"raft_multiplier" default:"1" reload:"yes" debug:"RaftMultiplier"`
 	// How long a request waits for a leader before it fails.
 	RPCHoldTimeout time.Duration `key:"rpc_hold_timeout" default:"7s" debug:"RPCHoldTimeout"`
 	// How long a connection between agents can be idle before a keepalive probe is sent. Lower values detect failed
-	// hosts sooner. Must be at least 1s; values below 10s are treated as 10s. Consul's default is 30s.
+	// hosts sooner. The effective minimum is 10s: values from 1s to 10s are rounded up, and shorter values are invalid.
+	// Consul's default is 30s.
 	GRPCKeepaliveInterval time.Duration `key:"grpc_keepalive_interval" default:"10s" debug:"GRPCKeepaliveInterval"`
 	// Timeout for a keepalive probe. Must be at least 1s. Consul's default is 20s.
 	GRPCKeepaliveTimeout time.Duration `key:"grpc_keepalive_timeout" default:"5s" debug:"GRPCKeepaliveTimeout"`
@@ -189,9 +192,9 @@ type Performance struct {
 
 // XDS configures how the agent sends configuration to Envoy proxies.
 type XDS struct {
-	// Maximum number of proxy configuration updates the agent generates per second, across all proxies. Changes that
-	// arrive in between are batched into the next update. Lower values save CPU when a change affects many proxies.
-	// Higher values propagate changes, such as a new deny intention, faster.
+	// Maximum number of proxy configuration updates the agent generates per second, across all proxies. If changes
+	// arrive faster than this rate, the agent combines several changes into one update. Lower values save CPU when a
+	// change affects many proxies. Higher values propagate changes, such as a new deny intention, faster.
 	UpdateMaxPerSecond float64 `key:"update_max_per_second" default:"250" reload:"yes" debug:"XDSUpdateRateLimit"`
 }
 
@@ -199,14 +202,14 @@ type XDS struct {
 type Limits struct {
 	// Maximum number of concurrent HTTP connections from a single client address. 0 or a negative value means no limit.
 	HTTPMaxConnsPerClient int `key:"http_max_conns_per_client" default:"200" reload:"yes" debug:"HTTPMaxConnsPerClient"`
-	// Maximum number of bytes to buffer for large responses (16 KiB or more) that HTTP clients have not read yet. When
-	// the limit is reached, new large responses wait and stalled clients are disconnected. Small responses are not
-	// affected. Lower values protect agent memory from slow clients; higher values allow more distinct large responses
+	// Maximum memory, in bytes, for HTTP responses that clients have not read yet. Only responses of 16 KiB or more
+	// count toward the limit. At the limit, the agent delays new large responses and disconnects clients that have
+	// stopped reading. Lower values protect the agent from slow clients. Higher values let it send more large responses
 	// at once.
 	HTTPMaxUnreadBytes int `key:"http_max_unread_bytes" default:"134217728" reload:"yes" debug:"HTTPMaxUnreadBytes"`
 	// Timeout for TLS handshakes on the HTTPS port.
 	HTTPSHandshakeTimeout time.Duration `key:"https_handshake_timeout" default:"5s" debug:"HTTPSHandshakeTimeout"`
-	// Timeout for receiving the first byte and for completing the TLS handshake on an RPC connection.
+	// How long to wait for the first byte on a new RPC connection. The same timeout applies to the TLS handshake.
 	RPCHandshakeTimeout time.Duration `key:"rpc_handshake_timeout" default:"5s" debug:"RPCHandshakeTimeout"`
 	// Timeout for non-blocking RPCs between agents.
 	RPCClientTimeout time.Duration `key:"rpc_client_timeout" default:"60s" reload:"yes" debug:"RPCClientTimeout"`
@@ -219,8 +222,8 @@ type Limits struct {
 	RPCMaxConnsPerClient int `key:"rpc_max_conns_per_client" default:"100" reload:"yes" debug:"RPCMaxConnsPerClient"`
 	// Maximum size of a KV value in bytes, up to 30 MiB. Larger values are rejected with status 413.
 	KVMaxValueSize int `key:"kv_max_value_size" default:"524288" debug:"KVMaxValueSize"`
-	// Maximum size of a transaction request body in bytes, up to 30 MiB. If kv_max_value_size is larger, that limit
-	// applies instead.
+	// Maximum size of a transaction request body in bytes, up to 30 MiB. If kv_max_value_size is larger than this
+	// setting, transactions can be as large as kv_max_value_size.
 	TxnMaxReqLen int `key:"txn_max_req_len" default:"524288" debug:"TxnMaxReqLen"`
 	// Maximum number of operations in a transaction.
 	TxnMaxOps int `key:"txn_max_ops" default:"128"`
@@ -230,7 +233,8 @@ type Limits struct {
 
 // RequestLimits configures a server's rate limits across all its clients.
 type RequestLimits struct {
-	// Rate limiting mode: disabled, permissive (count and log requests over the limit) or enforcing (also reject them).
+	// Rate limiting mode: disabled, permissive or enforcing. Permissive mode counts and logs requests that exceed the
+	// limit. Enforcing mode also rejects them.
 	Mode string `key:"mode" default:"disabled" reload:"yes" debug:"RequestLimitsMode"`
 	// Maximum number of reads per second on each server. -1 means no limit.
 	ReadRate float64 `key:"read_rate" default:"-1" reload:"yes" debug:"RequestLimitsReadRate"`
@@ -304,7 +308,8 @@ type Autopilot struct {
 	LastContactThreshold time.Duration `key:"last_contact_threshold" default:"200ms"`
 	// Maximum number of log entries a server can lag behind the leader before it is considered unhealthy.
 	MaxTrailingLogs int `key:"max_trailing_logs" default:"250"`
-	// Minimum number of voters. Autopilot does not remove a failed server if that would leave fewer voters.
+	// Minimum number of voters. Autopilot does not remove a failed server if the number of voters would drop below this
+	// minimum.
 	MinQuorum int `key:"min_quorum" default:"0"`
 	// How long a new server must be healthy before it becomes a voter.
 	ServerStabilizationTime time.Duration `key:"server_stabilization_time" default:"10s"`
@@ -357,8 +362,9 @@ type Entries struct {
 type Connect struct {
 	// Enable the service mesh CA, which issues certificates to services. Must be the same on all servers.
 	Enabled bool `key:"enabled" default:"true" debug:"ConnectEnabled"`
-	// Run the built-in proxy inside the agent for every sidecar and gateway registered with it. Leave this disabled if
-	// you run them with Envoy or `ctl connect proxy`, because the ports would conflict.
+	// Run sidecar proxies and gateways inside the agent process, using the built-in proxy. This applies to every
+	// sidecar and gateway registered with the agent. Leave this disabled if you use Envoy or `ctl connect proxy`,
+	// because the ports would conflict.
 	RunProxies bool `key:"run_proxies" default:"false"`
 	// CA provider. Only consul, the built-in CA, is supported; vault and aws-pca are not.
 	CAProvider string `key:"ca_provider" default:"consul" debug:"ConnectCAProvider"`
@@ -369,8 +375,9 @@ type Connect struct {
 
 // CAConfig holds the initial CA settings.
 type CAConfig struct {
-	// ID that forms the trust domain of a new cluster, <cluster_id>.consul. Set this to preserve certificate names when
-	// you recreate a cluster. Usually a UUID; can contain letters, digits, - and _.
+	// Cluster ID for a new cluster. The service mesh trust domain is <cluster_id>.consul. When you recreate a cluster,
+	// set the old ID to keep the same names in certificates. The ID is usually a UUID, but can be any string of
+	// letters, digits, dashes and underscores.
 	ClusterID string `key:"cluster_id" derived:"a random UUID" debug:"ConnectCAConfig.ClusterID"`
 	// Lifetime of service and agent leaf certificates, from 1h to 8760h.
 	LeafCertTTL time.Duration `key:"leaf_cert_ttl" default:"72h" debug:"ConnectCAConfig.LeafCertTTL"`
@@ -397,28 +404,30 @@ type CAConfig struct {
 type ACL struct {
 	// Enable ACLs. Must be the same on all agents.
 	Enabled bool `key:"enabled" default:"false" debug:"ACLsEnabled"`
-	// Whether to allow or deny requests that do not match any ACL rule. Even with allow, reading and writing ACLs
-	// requires an explicit rule.
+	// Whether to allow or deny requests that do not match any ACL rule. Reading or changing ACLs always requires an
+	// explicit rule.
 	DefaultPolicy string `key:"default_policy" default:"allow" debug:"ACLResolverSettings.ACLDefaultPolicy"`
-	// How a client agent handles requests when no server is reachable. extend-cache uses cached permissions even after
-	// token_ttl expires. async-cache always uses cached permissions and refreshes them in the background. deny denies
-	// all requests, and allow allows all requests.
+	// How a client agent authorizes requests when no server is reachable. With "extend-cache", it uses cached
+	// permissions even after token_ttl expires. With "async-cache", it always uses cached permissions and refreshes
+	// them in the background. With "deny" or "allow", it denies or allows every request.
 	DownPolicy string `key:"down_policy" default:"extend-cache" debug:"ACLResolverSettings.ACLDownPolicy"`
 	// How long a client agent caches token permissions. Lower values apply changes sooner; higher values reduce load on
 	// the servers.
 	TokenTTL time.Duration `key:"token_ttl" default:"30s" debug:"ACLResolverSettings.ACLTokenTTL"`
-	// Upper limit on token_ttl, if set. Policies do not have a separate cache; they are cached with their tokens.
+	// Policies are cached together with their tokens. If you set both policy_ttl and token_ttl, the shorter duration
+	// applies.
 	PolicyTTL time.Duration `key:"policy_ttl" default:"30s" debug:"ACLResolverSettings.ACLPolicyTTL"`
-	// Upper limit on token_ttl, if set. Roles do not have a separate cache; they are cached with their tokens.
+	// Roles are cached together with their tokens. If you set both role_ttl and token_ttl, the shorter duration
+	// applies.
 	RoleTTL time.Duration `key:"role_ttl" default:"30s" debug:"ACLResolverSettings.ACLRoleTTL"`
 	// Require the list permission to list KV keys. If disabled, listings include the keys that the token can read.
 	EnableKeyListPolicy bool `key:"enable_key_list_policy" default:"false" debug:"ACLEnableKeyListPolicy"`
-	// Replicate tokens from the primary datacenter, so that they keep working when the primary is unreachable. This
-	// also enables local tokens. If disabled, servers resolve each token in the primary datacenter and cache the result
-	// for token_ttl. The first replication deletes any tokens created before this datacenter had a primary. Set this on
-	// all servers.
+	// Replicate tokens from the primary datacenter, so that they keep working when the primary is unreachable. Local
+	// tokens require this setting. Without replication, servers look up each token in the primary and cache the result
+	// for token_ttl. If this datacenter used to run on its own, the first replication deletes the tokens from that
+	// time. Set this on all servers.
 	EnableTokenReplication bool `key:"enable_token_replication" default:"false" debug:"ACLTokenReplication"`
-	// Persist agent tokens set through the API across restarts.
+	// Save agent tokens that are set through the API, so that they survive a restart.
 	EnableTokenPersistence bool `key:"enable_token_persistence" default:"false" debug:"ACLEnableTokenPersistence"`
 	// Tokens used by this agent.
 	Tokens ACLTokens `key:"tokens"`
@@ -428,9 +437,9 @@ type ACL struct {
 type ACLTokens struct {
 	// SecretID of the initial management token that the servers create. Can be any string.
 	InitialManagement string `key:"initial_management" secret:"yes" debug:"ACLInitialManagementToken"`
-	// SecretIDs of the agent tokens to create in a new cluster, keyed by node name. Each can be any string. Each token
-	// can register its node and read the catalog. The tokens are created only once, together with the
-	// initial_management token.
+	// Agent tokens to create in a new cluster, as a map from node name to SecretID. A SecretID can be any string. Each
+	// token allows an agent to register its node and read the catalog. The tokens are created only once, together with
+	// the initial_management token.
 	InitialAgents map[string]string `key:"initial_agents" secret:"yes"`
 	// Token that grants access to this agent's own endpoints when no server is reachable.
 	AgentRecovery string `key:"agent_recovery" reload:"yes" secret:"yes" debug:"ACLTokens.ACLAgentRecoveryToken"`
@@ -438,12 +447,12 @@ type ACLTokens struct {
 	Default string `key:"default" reload:"yes" secret:"yes" debug:"ACLTokens.ACLDefaultToken"`
 	// Token the agent uses to register its node and read the catalog. If unset, the default token is used.
 	Agent string `key:"agent" reload:"yes" secret:"yes" debug:"ACLTokens.ACLAgentToken"`
-	// Token that servers in secondary datacenters use to replicate ACLs and config entries from the primary. It
-	// requires read access to ACLs and all config entries, operator:write for the CA, and acl:write if token
-	// replication is enabled.
+	// Token that servers in secondary datacenters use to replicate ACLs and config entries from the primary. The token
+	// must be able to read ACLs and all config entries. It also requires operator:write for the service mesh CA. Token
+	// replication additionally requires acl:write.
 	Replication string `key:"replication" reload:"yes" secret:"yes" debug:"ACLTokens.ACLReplicationToken"`
-	// Token used to register services and checks from configuration files, unless they specify their own. If unset, the
-	// default token is used.
+	// Token used to register services and checks from configuration files, unless the definition includes a token. If
+	// unset, the default token is used.
 	ConfigFileServiceRegistration string `key:"config_file_service_registration" reload:"yes" secret:"yes" debug:"ACLTokens.ACLConfigFileRegistrationToken"`
 	// Token used for DNS queries. If unset, the default token is used.
 	DNS string `key:"dns" reload:"yes" secret:"yes" debug:"ACLTokens.ACLDNSToken"`

@@ -27,8 +27,8 @@ type SnapshotSchedule struct {
 
 // LocalStorage is a directory for snapshots.
 type LocalStorage struct {
-	// Directory to save snapshots in. Snapshots are written by whichever server is the leader, so use a shared
-	// directory to keep them all in one place.
+	// Directory to save snapshots in. The current leader writes each snapshot. To keep all snapshots in one place, use
+	// a directory that all servers share.
 	Path string `key:"path" reload:"yes"`
 }
 

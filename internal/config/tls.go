@@ -45,8 +45,8 @@ type TLSDefaults struct {
 	// Use TLS for connections to servers, and verify that their certificates are signed by a trusted CA. If disabled,
 	// these connections are unencrypted.
 	VerifyOutgoing bool `key:"verify_outgoing" default:"false" debug:"TLS.Defaults.VerifyOutgoing"`
-	// Require server certificates to be valid for server.<datacenter>.<domain>. Implies verify_outgoing. Combined with
-	// verify_incoming, this prevents agents without a server certificate from taking part in Raft.
+	// Require server certificates to be valid for server.<datacenter>.<domain>. Implies verify_outgoing. If
+	// verify_incoming is also enabled, only agents with a server certificate can take part in Raft.
 	VerifyServerHostname bool `key:"verify_server_hostname" default:"false" debug:"TLS.Defaults.VerifyServerHostname"`
 }
 
@@ -106,10 +106,11 @@ type TLSGRPC struct {
 	MinVersion string `key:"tls_min_version" derived:"tls.defaults.tls_min_version" debug:"TLS.GRPC.TLSMinVersion"`
 	// Overrides tls.defaults.tls_cipher_suites for gRPC.
 	CipherSuites string `key:"tls_cipher_suites" derived:"tls.defaults.tls_cipher_suites" debug:"TLS.GRPC.CipherSuites"`
-	// Overrides tls.defaults.verify_incoming for gRPC. If enabled, proxies must present a client certificate. If unset,
-	// it is enabled whenever tls.https.verify_incoming is.
+	// Overrides tls.defaults.verify_incoming for gRPC. If enabled, proxies must present a client certificate. If you
+	// leave this unset, enabling tls.https.verify_incoming also enables verification for gRPC.
 	VerifyIncoming bool `key:"verify_incoming" derived:"tls.defaults.verify_incoming" debug:"TLS.GRPC.VerifyIncoming"`
-	// Use the auto_encrypt certificate for gRPC. Agents without a cert_file always do this.
+	// Use the auto_encrypt certificate for gRPC. If cert_file is unset, the agent uses the auto_encrypt certificate
+	// regardless of this setting.
 	UseAutoCert bool `key:"use_auto_cert" default:"false" debug:"TLS.GRPC.UseAutoCert"`
 }
 
@@ -143,11 +144,12 @@ func (r *Runtime) TLSConfig(log *slog.Logger) tlsconf.Config {
 
 // AutoEncrypt configures the certificates that client agents receive from the servers.
 type AutoEncrypt struct {
-	// Request a certificate for this client agent from the servers. The agent uses it for connections to servers, and
-	// for HTTPS if cert_file is unset. Requires ca_file to verify the servers. Implies verify_outgoing.
+	// Request a certificate for this client agent from the servers. The agent uses the certificate to connect to
+	// servers. If cert_file is unset, the agent also serves HTTPS with it. You must set ca_file so that the agent can
+	// verify the servers. Implies verify_outgoing.
 	TLS bool `key:"tls" default:"false" debug:"AutoEncryptTLS"`
-	// Issue certificates to client agents from the cluster CA, and accept those certificates. Anyone who can reach
-	// ports.server can obtain a certificate. Servers only.
+	// Use the cluster's built-in CA to issue certificates to client agents, and trust the certificates it issues.
+	// Anyone who can reach ports.server can obtain a certificate. Servers only.
 	AllowTLS bool `key:"allow_tls" default:"false" debug:"AutoEncryptAllowTLS"`
 	// Additional DNS names (SANs) to include in the client agent's certificate.
 	DNSSAN []string `key:"dns_san" debug:"AutoEncryptDNSSAN"`

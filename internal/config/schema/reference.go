@@ -134,7 +134,7 @@ func (s *Schema) MarkdownReference() []byte {
 
 `,
 			func(k *Key) bool { return !k.HasField() && k.Status == Unimplemented && k.Kind != Object }},
-		{"Deprecated settings", `These names still work, but the agent logs a warning. If both the old and the new name are set, the new name takes precedence, except that lists are combined.
+		{"Deprecated settings", `Deprecated settings still work, but the agent logs a warning. If you set both a deprecated setting and its replacement, the replacement takes precedence. If both are lists, they are combined.
 
 `, func(k *Key) bool { return k.Status == Deprecated }},
 		{"Ignored settings", "These Consul settings do not apply to ctl. Unless noted, the agent ignores them and logs a warning.\n\n", func(k *Key) bool {
@@ -155,21 +155,23 @@ func (s *Schema) MarkdownReference() []byte {
 const referenceHead = "# Agent configuration\n\n" +
 	"<!-- Generated from internal/config by go generate; do not edit. -->\n\n" +
 	"This page lists every agent setting, with its default value and command-line flag.\n\n" +
-	"The agent loads each `-config-file`, and the `.json` and `.hcl` files in each\n" +
-	"`-config-dir`, in command-line order. Files in a directory are loaded in\n" +
-	"alphabetical order. Configuration sources are merged in the following order, with\n" +
-	"later sources taking precedence:\n\n" +
+	"The agent reads `-config-file` and `-config-dir` flags in the order you pass them.\n" +
+	"In a directory, it loads the `.json` and `.hcl` files in alphabetical order.\n\n" +
+	"Configuration sources are merged in the following order, with later sources\n" +
+	"taking precedence:\n\n" +
 	"1. Defaults, including the `-dev` defaults\n" +
 	"2. List flags, such as `-retry-join`\n" +
 	"3. Configuration files\n" +
 	"4. All other flags\n" +
 	"5. `-hcl` fragments\n\n" +
-	"Lists are concatenated, objects are merged key by key, and all other values are\n" +
-	"replaced.\n\n- Keys ignore case and underscores, so you can also use the HTTP API spelling.\n- An unknown " +
-	"key or a value of the wrong type is an error. The message includes the\n" +
+	"If two sources set the same key, lists are concatenated and objects are merged.\n" +
+	"For all other types, the later value is used.\n\n" +
+	"- Case and underscores in keys are ignored: `node_name` and `NodeName` are equivalent.\n" +
+	"- An unknown key or a value of the wrong type is an error. The message includes the\n" +
 	"  file, line and key.\n" +
 	"- If a key appears twice in the same file, the agent logs a warning and uses the last value.\n" +
-	"- If an invalid value has a safe default, the agent logs a warning and uses the default.\n" +
+	"- If a value is invalid but the setting has a safe default, the agent logs a warning\n" +
+	"  and uses the default.\n" +
 	"- `.hcl` files can also contain JSON.\n" +
 	"- Durations are strings such as `\"30s\"`, `\"5m\"` or `\"72h\"`.\n" +
 	"- Addresses can be go-sockaddr templates, such as `{{ GetInterfaceIP \"eth0\" }}`.\n" +

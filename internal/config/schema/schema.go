@@ -57,8 +57,8 @@ func New(settings reflect.Type, comments map[string]string) *Schema {
 	s.addDefinitionKeys(watchDefinition, watchKeySpecs())
 	s.addDefinitionKeys(mirrorDefinition, kvMirrorKeySpecs())
 	s.addKeysFromStruct(settings, "", nil)
-	s.addSingularKey("service", "services", serviceDefinition, "A single service to register, in addition to those in services.")
-	s.addSingularKey("check", "checks", checkDefinition, "A single health check to register, in addition to those in checks.")
+	s.addSingularKey("service", "services", serviceDefinition, "A single service to register, in addition to the services list.")
+	s.addSingularKey("check", "checks", checkDefinition, "A single health check to register, in addition to the checks list.")
 	for _, g := range unsupportedKeyGroups() {
 		s.addUnsupportedKeys(g)
 	}

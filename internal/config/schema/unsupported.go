@@ -12,7 +12,7 @@ func unsupportedKeyGroups() []keyGroup {
 			{"ports.proxy_max_port", Int, reloadNo, "20255", "End of the port range for managed proxies."},
 		}},
 		{status: Ignored, capability: "the version is built into the binary", rows: []keySpec{
-			{"version", String, reloadNo, "", "Agent version, which some test tools add to every configuration."},
+			{"version", String, reloadNo, "", "Agent version. Some test tools set this key."},
 		}},
 		{status: Ignored, capability: "server certificates are always verified against server.<datacenter>.<domain>", rows: []keySpec{
 			{"server_name", String, reloadNo, "", "Name in this server's certificate."},
