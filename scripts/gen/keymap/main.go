@@ -57,17 +57,16 @@ func renderMarkdown(k *ui.KeyMap) string {
 		"This page lists the default shortcuts in `ctl dash` and explains how to customize them. To see your " +
 		"current shortcuts,\n" +
 		"press `?` in the dashboard or run `ctl dash --print-keys`.\n\n" +
-		"To rebind an action, edit `dashboard.json` in `$XDG_CONFIG_HOME/ctl` (usually `~/.config/ctl`), next to " +
-		"the contexts file:\n\n" +
+		"To change a shortcut, edit `dashboard.json` in `$XDG_CONFIG_HOME/ctl` (usually `~/.config/ctl`):\n\n" +
 		"```json\n{\"theme\": \"color-blind\", \"keys\": {\"delete\": [\"X\"], \"page-down\": [\"pgdown\", \"ctrl+d\"]}, " +
 		"\"filters\": {\"bad\": \"health:crit !test\"}}\n" +
-		"```\n\nFor completion and validation in your editor, save the JSON Schema next to the file and reference " +
-		"it in `$schema`:\n\n" +
+		"```\n\nFor completion and validation in your editor, save the JSON Schema next to `dashboard.json` and set " +
+		"`$schema`:\n\n" +
 		"```sh\nctl dash --print-schema > ~/.config/ctl/dashboard.schema.json\n```\n\n```json\n{\"$schema\": " +
 		"\"./dashboard.schema.json\", \"theme\": \"high-contrast\", \"ascii\": true, \"no_mouse\": true}\n" +
-		"```\n\nA key can be bound to only one action. Shortcuts that change the cluster are disabled and hidden " +
-		"from the help in read-only\n" +
-		"mode, or while the cluster cannot accept writes.\n")
+		"```\n\nA key can be bound to only one action. In read-only mode, or while the cluster cannot accept " +
+		"writes, shortcuts that\n" +
+		"change the cluster are disabled and do not appear in the help.\n")
 	group := ""
 	for _, x := range k.Bindings() {
 		if x.Group != group {
@@ -89,12 +88,12 @@ func renderMarkdown(k *ui.KeyMap) string {
 		"start of the line, and `ctrl+k` deletes to the end. Use `up` and `down` to recall earlier input, `tab` " +
 		"to complete, `enter`\n" +
 		"to confirm and `esc` to cancel.\n\n" +
-		"A filter (`/`) shows the rows that contain all of its words, in any column. Use `!word` to exclude rows, " +
+		"A filter (`/`) shows the rows that contain every word you type. Use `!word` to exclude rows, " +
 		"`~word` for a fuzzy\n" +
 		"match, `column:word` to match one column, and `@name` to apply a saved filter from `dashboard.json`.\n\n" +
-		"Search (`ctrl+p`) finds services, nodes, checks, KV keys, pages and actions by name. Prefix matches are " +
-		"listed first, followed\n" +
-		"by word-prefix, substring and fuzzy matches.\n\n" +
+		"Search (`ctrl+p`) finds services, nodes, checks, KV keys, pages and actions by name. Names that start with " +
+		"your text are\n" +
+		"listed first, and fuzzy matches are listed last.\n\n" +
 		"The command prompt (`:`) accepts a page path such as `services/web`, or one of these commands: `theme " +
 		"NAME`, `ctx NAME`,\n" +
 		"`dc NAME`, `filter TEXT`, `at TIME`, `now`, `run NAME`, `output`, `search TEXT`, `help` and `quit`.\n\n")
@@ -125,28 +124,43 @@ Define your own commands and table columns in ~dashboard.json~:
 }
 ~~~
 
-Each command requires a shortcut in ~key~, and an executable with its arguments in ~run~. Set ~on~ to limit the command to
-certain object kinds. Commands for different kinds can share a key.
+A custom command has these settings. Only ~key~ and ~run~ are required.
 
-Commands run without a shell, because anyone who can register a node or service controls its name. For the same reason, the
-dashboard rejects template fields inside shell scripts, and values that start with a dash unless they follow ~--~. To use a
-shell, pass the fields as arguments: ~["sh", "-c", "ssh \"$1\" | less", "sh", "{{.Address}}"]~. These checks do not protect
-commands that pass their arguments to another shell, such as ~ssh HOST COMMAND~.
+- ~key~: the keyboard shortcut. Two commands can share a shortcut if they apply to different kinds of objects.
+- ~run~: the executable and its arguments.
+- ~help~: the description to show in the help.
+- ~on~: the kinds of objects that the command applies to, such as ~["node", "member"]~.
+- ~output~: ~"page"~ (the default) shows the output after the command ends. Use ~"terminal"~ for interactive commands.
+- ~timeout~: how long a command with ~"page"~ output can run. The default is ~1m~.
+- ~confirm~: prompt before running the command.
+- ~writes~: set this if the command changes the cluster. Read-only mode disables the command. In a context that is
+  marked as protected, you must type the context name to run the command.
 
-The selected object is also available in environment variables such as ~CTL_SELECTED_NODE~ and ~CTL_SELECTED_SERVICE_ID~.
-The ~CTL_*~ and ~CONSUL_*~ connection variables are set so that ~ctl~ and Consul clients use the dashboard's agent and token.
+Type ~:run NAME~ to run a command by name, or ~:output~ to see the last output again. Custom commands appear in the help
+and in ~ctl dash --print-keys~.
 
-By default (~"output": "page"~), the output appears when the command exits or reaches its ~timeout~ (default ~1m~). For
-interactive commands, set ~"output": "terminal"~. Set ~confirm~ to prompt before running. Set ~writes~ if the command changes
-the cluster: it is then disabled in read-only mode, and in a protected context you must type the context name to run it.
-Use ~:run NAME~ to run a command by name, and ~:output~ to see the last output again. Custom commands appear in the help and
-in ~ctl dash --print-keys~.
+Anyone who can register a node or service can choose a malicious name for it. To prevent command injection, the dashboard
+runs commands without a shell and applies two checks:
 
-To add a column, specify a ~title~ and a ~value~. Set ~right~ to right-align it, and ~after~ to place it after another column.
-To change a built-in column, specify its ~title~ without a ~value~, and set ~width~, ~wide~ (show only in wide mode) or ~hide~.
-You can customize these lists: LISTS.
+- A shell script cannot contain template fields. Pass the fields as arguments instead:
+  ~["sh", "-c", "ssh \"$1\" | less", "sh", "{{.Address}}"]~.
+- A field's value cannot start with a dash, unless the field comes after ~--~, as in ~["ssh", "--", "{{.Address}}"]~.
 
-Template fields have the form ~{{.Name}}~, or ~{{.Meta.KEY}}~ for metadata and tags.
+These checks do not protect commands that pass their arguments to another shell, such as ~ssh HOST COMMAND~.
+
+Commands can also read the selected object from environment variables such as ~CTL_SELECTED_NODE~ and
+~CTL_SELECTED_SERVICE_ID~. If a command runs ~ctl~ or a Consul client, the client uses the dashboard's agent and token,
+which are passed in ~CTL_*~ and ~CONSUL_*~ variables.
+
+You can customize the columns of these tables: LISTS.
+
+- To add a column, specify a ~title~ and a ~value~. Set ~"right": true~ to right-align the column, or ~"after": "Health"~
+  to place it after the Health column.
+- To change a built-in column, specify its ~title~ without a ~value~. Then set ~width~ to resize the column, ~hide~ to
+  hide it, or ~wide~ to show it only in wide mode.
+
+Use the following template fields in a command's ~run~ or a column's ~value~. Replace ~KEY~ with a metadata key or tag
+name, as in ~{{.Meta.rack}}~.
 `, "~", "`")
 
 func writeFieldTable(b *strings.Builder, owner string, all []object.Field) {
