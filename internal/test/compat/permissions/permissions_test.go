@@ -78,6 +78,7 @@ type row struct {
 	required           [][]permission // alternatives; all permissions in one list are needed
 	wantText           string
 	requiredText       string // the permissions column
+	note               string // the case that the row covers, for the reference page
 }
 
 func (r row) String() string { return strings.TrimSpace(r.method + " " + r.path + " " + r.body) }
@@ -106,6 +107,7 @@ func readRows(t *testing.T) (rows []row) {
 		if strings.HasPrefix(line, "#") || strings.TrimSpace(line) == "" {
 			continue
 		}
+		line, note, _ := strings.Cut(strings.TrimSpace(line), " # ")
 		columns := strings.SplitN(strings.TrimSpace(strings.ReplaceAll(line, "||", "| |")), "|", 4)
 		if len(columns) != 4 {
 			t.Fatalf("permissions.txt: %q has %d columns, not 4", line, len(columns))
@@ -115,6 +117,7 @@ func readRows(t *testing.T) (rows []row) {
 		}
 		request := append(strings.SplitN(columns[0], " ", 3), "")
 		r := row{method: request[0], path: request[1], body: request[2], route: columns[1], requiredText: columns[2], wantText: columns[3]}
+		r.note = note
 		if r.route == "" {
 			r.route, _, _ = strings.Cut(r.path, "?")
 		}
@@ -577,8 +580,13 @@ const pageHeader = `# ACL permissions
 This page lists the permissions that each HTTP API request requires when [ACLs](../how-to/acls.md) are enabled. Use it
 to write policies or troubleshoot a 403. Every row is tested against running agents.
 
-In the examples, agent n1 has the service web and the check disk, and node ext has the service db. Write access includes
-list and read access. "Filtered" means that the response omits data that the token cannot read.
+Uppercase words are placeholders. For example, SERVICE is the name of the service that the request reads or changes.
+For requests that apply to the agent itself, NODE is the agent's node name. SOURCE and DESTINATION are service names.
+
+The last column shows what happens if the token does not have the permission. "Filtered" means that the request
+succeeds, but the response omits data that the token cannot read.
+
+Grant each permission with a policy rule, as in these examples. Write access includes list and read access.
 
 | Permission | Policy rule |
 | --- | --- |
@@ -589,6 +597,40 @@ list and read access. "Filtered" means that the response omits data that the tok
 | Request | Required permissions | If missing |
 | --- | --- | --- |
 `
+
+// placeholders maps the fixtures in paths and permissions to the placeholders on the reference page, in order.
+var placeholders = []struct{ pattern, replacement string }{
+	{`(/agent/service|/service/deregister|/service/maintenance|/service/id)/web`, "$1/SERVICE_ID"},
+	{`/(disk|service:web)$`, "/CHECK_ID"},
+	{`\b(SESSION|QUERY|INTENTION)\b`, "${1}_ID"},
+	{`(web\.)?0{8}-[-0-9a-f]+`, "ID"},
+	{`\b(n1|ext|sick)\b`, "NODE"},
+	{`node:write new`, "node:write NODE"},
+	{`force-leave/none`, "force-leave/NODE"},
+	{`\b(q1|new)\b`, "QUERY_NAME"},
+	{`\b(none|global-management|builtin/dns|db\.service\.consul)\b`, "NAME"},
+	{`\b(web|db|api)\b`, "SERVICE"},
+	{`\bother\b`, "NEW_SERVICE"},
+	{`\bpx\b`, "PROXY"},
+	{`\b(gw|mg)\b`, "GATEWAY"},
+	{`\ba/b\b`, "KEY"},
+	{`\ba/`, "PREFIX"},
+	{`\bdeploy\b`, "EVENT"},
+	{`\bdc0\b`, "DATACENTER"},
+	{`127\.0\.0\.1:1`, "ADDRESS"},
+	{`\?seconds=.*`, ""},
+}
+
+// replaceFixtures returns text, which is the row's path or permissions, with placeholders instead of fixture names.
+func (r row) replaceFixtures(text string) string {
+	if strings.Contains(r.path, "/connect/intentions") || strings.Contains(r.path, "&to=") {
+		text = strings.NewReplacer("web", "SOURCE", "db", "DESTINATION", "api", "DESTINATION").Replace(text)
+	}
+	for _, p := range placeholders {
+		text = regexp.MustCompile(p.pattern).ReplaceAllString(text, p.replacement)
+	}
+	return text
+}
 
 // TestPage compares the reference page with permissions.txt.
 func TestPage(t *testing.T) {
@@ -604,10 +646,16 @@ func TestPage(t *testing.T) {
 		default:
 			without = "operation fails"
 		}
-		written := strings.NewReplacer(" & ", "` and `", " / ", "` or `").Replace(r.requiredText)
-		text += fmt.Sprintf("| `%s` | `%s` | %s |\n", r, written, without)
+		request := "`" + r.method + " " + r.replaceFixtures(r.path) + "`"
+		if r.note != "" {
+			request += " (" + r.note + ")"
+		}
+		required := r.requiredText
+		if required != "none" {
+			required = "`" + strings.NewReplacer(" & ", "` and `", " / ", "` or `").Replace(r.replaceFixtures(required)) + "`"
+		}
+		text += fmt.Sprintf("| %s | %s | %s |\n", request, required, without)
 	}
-	text = strings.ReplaceAll(text, "`none`", "none")
 	const page = "../../../../docs/reference/permissions.md"
 	if *update {
 		if err := os.WriteFile(page, []byte(text), 0o600); err != nil {
