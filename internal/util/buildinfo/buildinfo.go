@@ -14,6 +14,7 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"unicode"
 )
 
 // ConsulCompat is the Consul version whose HTTP API and output ctl is compatible with. agent/self reports it as
@@ -122,10 +123,16 @@ func (i Info) String() string {
 
 // MemberVersion returns the version to display for a member with the gossip tag "build": ctl's own version for a ctl
 // agent ("1.21.4:ctl0.3.0"), and Consul's version, without the revision, for a Consul agent ("1.16.4:59b8b905").
+// The member chooses the tag, so characters that no version contains are replaced by "?".
 func MemberVersion(buildTag string) string {
-	consul, revision, _ := strings.Cut(buildTag, ":")
+	version, revision, _ := strings.Cut(buildTag, ":")
 	if own, ok := strings.CutPrefix(revision, "ctl"); ok && own != "" {
-		return own
+		version = own
 	}
-	return consul
+	return strings.Map(func(r rune) rune {
+		if unicode.IsLetter(r) || unicode.IsDigit(r) || strings.ContainsRune(".+-_~", r) {
+			return r
+		}
+		return '?'
+	}, version)
 }

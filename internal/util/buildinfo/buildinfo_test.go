@@ -70,6 +70,7 @@ func TestMemberVersion(t *testing.T) {
 	for tag, want := range map[string]string{
 		"1.21.4:ctl0.3.0": "0.3.0", "1.21.4:ctl0.1.0-dev+f3a2250": "0.1.0-dev+f3a2250", "1.21.4:ctl": "1.21.4",
 		"1.16.4:c59b8b90": "1.16.4", "1.16.4:": "1.16.4", "1.16.4": "1.16.4", "": "",
+		"1.21.4:ctl\x1b[2J\nX": "??2J?X", "\x1b]0;x\a": "??0?x?",
 	} {
 		if got := MemberVersion(tag); got != want {
 			t.Errorf("MemberVersion(%q) = %q, want %q", tag, got, want)
