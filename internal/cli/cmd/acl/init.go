@@ -37,8 +37,8 @@ func (i *aclRollout) fetchPhaseUnlessConfigured(ctx context.Context) (api.ACLPha
 		return p, cli.Failf("Error reading the ACL enforcement phase: %w", err)
 	}
 	if p.Configured {
-		err = cli.Failf("ACLs are already enabled in the server configuration (acl.enabled). Run `ctl acl bootstrap` to " +
-			"create the initial management token.")
+		err = cli.Failf("ACLs are already enabled in the server configuration (acl.enabled), so there is nothing to " +
+			"roll out. If you do not have a management token yet, run `ctl acl bootstrap`.")
 	}
 	return p, err
 }

@@ -191,7 +191,8 @@ func fetchServiceChecks(client *api.Client, name string, q *api.QueryOptions) (a
 		return nil, nil, cli.FailKindf(failure.NotFound, "Peer %q does not export service %q. Run `ctl services list -peer "+
 			"%s` to list its services.", q.Peer, name, q.Peer)
 	case len(instances) == 0 && q.WaitIndex == 0:
-		return nil, nil, cli.FailKindf(failure.NotFound, "Service %q not found. Run `ctl services list` to list all services.", name)
+		return nil, nil, cli.FailKindf(failure.NotFound, "Service %q not found. Run `ctl services list` to list all services, "+
+			"or `ctl health node NAME` to check a node.", name)
 	}
 	var checks api.HealthChecks
 	seen := map[string]bool{} // a node's checks occur once for each of its instances

@@ -183,7 +183,7 @@ func TestService(t *testing.T) {
 		},
 		{
 			Name: "no such service", Args: "health service web", Code: 13, Responses: responses{url: {Body: `[]`}},
-			Err: "Service \"web\" not found. Run `ctl services list` to list all services.\n",
+			Err: "Service \"web\" not found. Run `ctl services list` to list all services, or `ctl health node NAME` to check a node.\n",
 		},
 		{
 			Name: "a service of another cluster", Args: "health service -peer west -o name web", Code: 16, Responses: responses{url + "?peer=west": {Body: body}},
