@@ -64,7 +64,7 @@ func parseInvitation(text string) (*invitation, error) {
 	b, err := base64.RawURLEncoding.DecodeString(strings.TrimSpace(text))
 	end := len(b) - crc32.Size
 	if err != nil || end < binary.Size(invitationHeader{}) || crc32.ChecksumIEEE(b[:end]) != binary.BigEndian.Uint32(b[end:]) {
-		return nil, cli.Failf("The invitation is damaged or incomplete. Copy the entire -join value printed by `ctl init -add`")
+		return nil, cli.Failf("The invitation is invalid or truncated. Copy the entire -join value printed by `ctl init -add`")
 	}
 	i := &invitation{}
 	n, err := binary.Decode(b, binary.BigEndian, &i.invitationHeader)

@@ -183,7 +183,7 @@ func TestInvalidArguments(t *testing.T) {
 		{"-add -renew " + full, "-add, -join and -renew cannot be used together"},
 		{"-add -clients 10.0.0.2 x", "x is not a cluster directory"},
 		{"-add -clients server1=10.0.0.2 " + full, "-clients: the cluster already has a host named server1 with a different role"},
-		{"-join x", "The invitation is damaged or incomplete"},
+		{"-join x", "The invitation is invalid or truncated"},
 		{"-renew -clients 10.0.0.2 " + full, "-renew applies to all hosts"},
 	} {
 		if got := runInitCommand(t, strings.Fields(c.args)...); got.Code != 1 || !strings.HasPrefix(got.Err, c.want) || got.Out != "" {
