@@ -20,7 +20,7 @@ window.searchable = entries => {
     searchOptions: {
       boost: {title: 4, heading: 3, terms: 3},
       boostDocument: (_id, _term, {address}) => ranks.find(([pattern]) => pattern.test(address))?.[1] ?? 1,
-      prefix: true,
+      prefix: word => word.length > 2, // "CA" would find "cache".
       fuzzy: word => word.length > 4 && 0.2, // "dry" would find "try".
     },
   })
@@ -28,13 +28,13 @@ window.searchable = entries => {
   show()
 }
 
-// search returns the best matches, at most three per page.
+// find returns the best section of each matching page, followed by up to two more sections per page.
 function find(query) {
-  const shown = {}
-  return index.search(query).filter(({title}) => (shown[title] = (shown[title] ?? 0) + 1) <= 3).slice(0, 20)
+  const pages = [...Map.groupBy(index.search(query), ({title}) => title).values()].slice(0, 12)
+  return [...pages.map(sections => sections[0]), ...pages.flatMap(sections => sections.slice(1, 3))].slice(0, 20)
 }
 
-// highlightWords returns text as nodes, with the words highlighted.
+// marked returns text as nodes, with the words highlighted.
 function marked(text, words) {
   const any = new RegExp(`(${words.map(word => word.replace(/[^a-z0-9]/g, '\\$&')).join('|')})`, 'i')
   return text.split(any).map((part, i) => i % 2 ? Object.assign(document.createElement('mark'), {textContent: part}) : part)
