@@ -84,7 +84,7 @@ func (m *kubernetesMethod) authenticate(ctx context.Context, bearerToken string)
 		}
 	}
 	if err := m.doRequest(ctx, http.MethodPost, "/apis/authentication.k8s.io/v1/tokenreviews", body, &review); err != nil {
-		return nil, fmt.Errorf("Kubernetes token review failed: %w", err)
+		return nil, fmt.Errorf("token review by Kubernetes failed: %w", err)
 	}
 	if !review.Status.Authenticated {
 		return nil, fmt.Errorf("lookup failed: service account jwt not valid: %s", review.Status.Error)
