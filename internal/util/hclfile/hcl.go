@@ -75,10 +75,8 @@ func (r hclReader) toOrigin(p token.Pos) Origin {
 // convertObject converts the items of a block to members. Blocks with the same name become one list; other
 // duplicates are kept and found later.
 func (r hclReader) convertObject(list *ast.ObjectList, depth int) (Object, error) {
-	if depth > maxDepth {
-		return nil, fmt.Errorf("nested more than %d levels deep", maxDepth)
-	}
 	o := Object{}
+	blockIndex := map[string]int{} // positions in o of the lists of blocks
 	for _, item := range list.Items {
 		if len(item.Keys) == 0 {
 			return nil, fmt.Errorf("missing key for the value on line %d", item.Pos().Line)
@@ -88,13 +86,14 @@ func (r hclReader) convertObject(list *ast.ObjectList, depth int) (Object, error
 			return nil, err
 		}
 		isBlock := !item.Assign.IsValid()
-		if i := o.indexOfBlocks(m.Key); isBlock && i >= 0 {
+		if i, found := blockIndex[m.Key]; isBlock && found {
 			v := &o[i].Value
 			v.Data = append(v.Data.([]Value), m.Value)
 			v.KeyAt = append(v.KeyAt, m.KeyAt)
 			continue
 		}
 		if isBlock {
+			blockIndex[m.Key] = len(o)
 			m.Value = Value{At: m.Value.At, Data: []Value{m.Value}, Blocks: true, KeyAt: []Origin{m.KeyAt}}
 		}
 		o = append(o, m)
@@ -102,19 +101,9 @@ func (r hclReader) convertObject(list *ast.ObjectList, depth int) (Object, error
 	return o, nil
 }
 
-// indexOfBlocks returns the index of the list of blocks with that name, or -1.
-func (o Object) indexOfBlocks(key string) int {
-	for i, m := range o {
-		if m.Key == key && m.Value.Blocks {
-			return i
-		}
-	}
-	return -1
-}
-
 // convertItem converts one item; the labels of a block become enclosing objects.
 func (r hclReader) convertItem(item *ast.ObjectItem, depth int) (Member, error) {
-	v, err := r.convertNode(item.Val, depth+1)
+	v, err := r.convertNode(item.Val, depth+len(item.Keys))
 	if err != nil {
 		return Member{}, err
 	}
@@ -135,6 +124,9 @@ func unquotedKeyName(k *ast.ObjectKey) string {
 }
 
 func (r hclReader) convertNode(n ast.Node, depth int) (Value, error) {
+	if depth > maxDepth {
+		return Value{}, fmt.Errorf("nested more than %d levels deep", maxDepth)
+	}
 	v := Value{At: r.toOrigin(n.Pos())}
 	switch n := n.(type) {
 	case *ast.ObjectType:
