@@ -25,14 +25,6 @@ func resolveAlias(n *yaml.Node) *yaml.Node {
 	return n
 }
 
-// consumeAliasBudget counts an alias at n. It returns false if the file has too many, or a cyclic one.
-func (r *documentReader) consumeAliasBudget(n *yaml.Node) bool {
-	if r.aliasCount++; r.aliasCount == maxAliases {
-		r.addProblem(n, "YAML aliases in the file expand to more than %d values", maxAliases)
-	}
-	return r.aliasCount < maxAliases
-}
-
 // convertSpec converts a document's spec to the JSON that Kind.Canonicalize takes, and reports unknown fields.
 func (r *documentReader) convertSpec(n *yaml.Node, prototype any) any {
 	t, fields := SpecFields(prototype)
@@ -42,11 +34,7 @@ func (r *documentReader) convertSpec(n *yaml.Node, prototype any) any {
 // convertValue converts the YAML node at path to a value of type t. Scalars converted to strings keep their spelling,
 // so a version such as 1.10 needs no quotes.
 func (r *documentReader) convertValue(n *yaml.Node, path string, t reflect.Type) any {
-	if n.Kind == yaml.AliasNode {
-		r.consumeAliasBudget(n)
-		n = resolveAlias(n)
-	}
-	if r.aliasCount >= maxAliases || n.ShortTag() == "!!null" {
+	if n = resolveAlias(n); n.ShortTag() == "!!null" {
 		return nil
 	}
 	for t.Kind() == reflect.Pointer {
@@ -135,9 +123,6 @@ func (r *documentReader) forEachMappingEntry(n *yaml.Node, path string, fn func(
 			merged = merged[0].Content
 		}
 		for _, m := range merged {
-			if !r.consumeAliasBudget(m) {
-				return
-			}
 			r.forEachMappingEntry(m, path, func(key, value *yaml.Node) {
 				if !own[key.Value] {
 					own[key.Value] = true

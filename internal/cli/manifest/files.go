@@ -93,8 +93,9 @@ func findManifestFiles(path string) ([]string, error) {
 	}
 	var files []string
 	// The separator makes WalkDir follow path itself if it is a symbolic link.
-	err := filepath.WalkDir(filepath.Clean(path)+string(filepath.Separator), func(found string, entry fs.DirEntry, err error) error {
-		hidden := len(found) > len(path) && strings.HasPrefix(entry.Name(), ".")
+	root := filepath.Clean(path) + string(filepath.Separator)
+	err := filepath.WalkDir(root, func(found string, entry fs.DirEntry, err error) error {
+		hidden := found != root && strings.HasPrefix(entry.Name(), ".")
 		switch {
 		case err != nil:
 			return err
@@ -120,15 +121,11 @@ func findManifestFiles(path string) ([]string, error) {
 
 // documentReader collects the documents and problems of files.
 type documentReader struct {
-	documents  []Document
-	problems   Problems
-	seen       map[objectID]string // positions of the documents
-	name       string              // name of the current file
-	aliasCount int                 // aliases resolved in the current file
+	documents []Document
+	problems  Problems
+	seen      map[objectID]string // positions of the documents
+	name      string              // name of the current file
 }
-
-// maxAliases limits how many aliases are resolved per file. Without a limit, a few nested aliases would exhaust memory.
-const maxAliases = 100_000
 
 func (r *documentReader) addProblem(n *yaml.Node, format string, args ...any) {
 	at := r.name
@@ -139,7 +136,7 @@ func (r *documentReader) addProblem(n *yaml.Node, format string, args ...any) {
 }
 
 func (r *documentReader) addDocumentsFromFile(name string, data []byte) {
-	r.name, r.aliasCount = name, 0
+	r.name = name
 	if isHCL(name, data) {
 		r.addEntryFromHCL(data)
 		return
@@ -197,6 +194,7 @@ func validUTF8PrefixLen(data []byte) int {
 // parseYAML returns the values in a file, without empty ones.
 func parseYAML(data []byte) (values []*yaml.Node, err error) {
 	d := yaml.NewDecoder(bytes.NewReader(data))
+	var aliasBytes int
 	for {
 		var n yaml.Node
 		if err := d.Decode(&n); errors.Is(err, io.EOF) {
@@ -204,10 +202,40 @@ func parseYAML(data []byte) (values []*yaml.Node, err error) {
 		} else if err != nil {
 			return values, fmt.Errorf("not valid YAML: %s", strings.TrimPrefix(err.Error(), "yaml: "))
 		}
+		if err := checkExpansion(&n, 0, false, &aliasBytes); err != nil {
+			return values, err
+		}
 		if v := n.Content[0]; v.ShortTag() != "!!null" {
 			values = append(values, v)
 		}
 	}
+}
+
+// Limits of a YAML file after its aliases are expanded. Without them, a few aliases would exhaust memory.
+const (
+	maxYAMLDepth  = 100
+	maxAliasBytes = 16 << 20
+	bytesPerValue = 64 // the approximate size of a value without its text
+)
+
+// checkExpansion fails if n is too deep or too large when its aliases are expanded. It adds the size of the values that
+// are reached through an alias to aliasBytes.
+func checkExpansion(n *yaml.Node, depth int, inAlias bool, aliasBytes *int) error {
+	if depth > maxYAMLDepth {
+		return fmt.Errorf("line %d: values are nested more than %d levels deep, or an alias refers to itself", n.Line, maxYAMLDepth)
+	}
+	inAlias = inAlias || n.Kind == yaml.AliasNode
+	if n = resolveAlias(n); inAlias {
+		if *aliasBytes += bytesPerValue + len(n.Value); *aliasBytes > maxAliasBytes {
+			return fmt.Errorf("line %d: YAML aliases expand to more than %d MiB of values", n.Line, maxAliasBytes>>20)
+		}
+	}
+	for _, child := range n.Content {
+		if err := checkExpansion(child, depth+1, inAlias, aliasBytes); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // parseJSONAsYAMLNodes returns the values in a file as YAML nodes with line numbers. The YAML parser cannot be used,

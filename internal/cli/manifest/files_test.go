@@ -97,6 +97,10 @@ func TestErrorsHaveAPosition(t *testing.T) {
 		{"broken JSON", "a.json", "{\"kind\":\n\"key\"", "a.json: line 2: not valid JSON: unexpected EOF"},
 		{"references to references", "a.yaml", aliasBomb(), "values"},
 		{"a merged object that contains itself", "a.yaml", "kind: proxy-defaults\nname: global\nspec:\n  Config: &a\n    <<: *a", "values"},
+		{"an object that contains itself", "a.yaml", "Kind: proxy-defaults\nConfig: &a {x: *a}", "line 2: values are nested more than"},
+		{"a spec that contains itself", "a.yaml", "kind: proxy-defaults\nname: global\nspec: &a {Config: *a}", "line 3: values are nested more than"},
+		{"references to a long list", "a.yaml", repeatAlias("[" + strings.Repeat("1,", 500) + "]"), "aliases expand to more than"},
+		{"references to a long text", "a.yaml", repeatAlias(strings.Repeat("x", 20_000)), "aliases expand to more than"},
 		{"many nested values", "a.json", strings.Repeat("[", 1e6), "a.json: line 1: not valid JSON: values are nested more than 1000 levels deep"},
 		{"a negative number", "a.yaml", "kind: key\nname: a\nspec: {Flags: -1}", "a.yaml:3: Flags must be an integer (0 or greater), not -1"},
 		{"a fraction", "a.yaml", "kind: external-node\nname: a\nspec: {Address: a, Services: [{Service: b, Port: 1.5}]}", "a.yaml:3: Services[0].Port must be an integer, not 1.5"},
@@ -162,6 +166,11 @@ func TestConsulFormats(t *testing.T) {
 	}
 }
 
+// repeatAlias returns a config entry with 1000 aliases of value.
+func repeatAlias(value string) string {
+	return "Kind: proxy-defaults\nConfig:\n  a: &a " + value + "\n  b: [" + strings.Repeat("*a,", 1000) + "]"
+}
+
 // aliasBomb returns a small file whose aliases expand to 9^9 values.
 func aliasBomb() string {
 	var b strings.Builder
@@ -216,6 +225,23 @@ func TestLinks(t *testing.T) {
 	}
 	if _, err := ReadFiles([]string{dir}, nil); err == nil || !strings.Contains(err.Error(), "current is a symbolic link to a directory and is not followed") {
 		t.Errorf("error for a link to a directory in a directory: %v", err)
+	}
+}
+
+func TestDirectoriesWhoseNamesBeginWithADot(t *testing.T) {
+	dir := filepath.Join(t.TempDir(), ".config")
+	err := os.MkdirAll(filepath.Join(dir, "sub"), 0o700)
+	for _, name := range []string{"sub/a", "sub/.b"} {
+		err = errors.Join(err, os.WriteFile(filepath.Join(dir, name+".yaml"), []byte("kind: key\nname: "+name), 0o600))
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Chdir(filepath.Join(dir, "sub"))
+	for _, path := range []string{".", "..", "./", "././././.", "../../.config", dir} {
+		if found, err := ReadFiles([]string{path}, nil); err != nil || len(found) != 1 {
+			t.Errorf("%s: %d documents, error %v; want one document", path, len(found), err)
+		}
 	}
 }
 
