@@ -38,7 +38,7 @@ func TestLargeHCLBlock(t *testing.T) {
 		}
 		return time.Since(start)
 	}
-	if small, large := measureParse(600, 100), measureParse(1, 60_000); large > 20*small+time.Second {
+	if small, large := measureParse(600, 100), measureParse(1, 60_000); large > 5*small+time.Second {
 		t.Errorf("one block took %v, small blocks took %v", large, small)
 	}
 }
