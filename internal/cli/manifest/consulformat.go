@@ -12,6 +12,7 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"github.com/ctl-sh/ctl/internal/api/entry"
+	"github.com/ctl-sh/ctl/internal/state/acl/rules"
 	"github.com/ctl-sh/ctl/internal/util/hclfile"
 	"github.com/ctl-sh/ctl/internal/util/lazyregexp"
 	"github.com/ctl-sh/ctl/internal/util/suggest"
@@ -27,6 +28,23 @@ func isHCL(name string, data []byte) bool {
 		return extension == ".hcl"
 	}
 	return hclStartPattern().Match(data)
+}
+
+// isHCLWithoutKind reports whether a file is valid HCL that has settings but no Kind.
+func isHCLWithoutKind(name string, data []byte) bool {
+	if !isHCL(name, data) {
+		return false
+	}
+	value, ok := hclfile.File{Name: name, Format: "hcl", Data: data}.Parse(&hclfile.Report{})
+	n := hclToYAMLNode(value)
+	kind, _ := findMember(n, "kind")
+	return ok && len(n.Content) > 0 && kind == nil
+}
+
+// isACLPolicy reports whether a file consists of valid ACL rules.
+func isACLPolicy(data []byte) bool {
+	found, err := rules.Parse(string(data))
+	return err == nil && len(found) > 0
 }
 
 // addEntryFromHCL adds the config entry in the current file, if the file is not empty.

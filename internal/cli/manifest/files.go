@@ -48,7 +48,9 @@ var fileExtensions = []string{".yaml", ".yml", ".json", ".hcl"}
 // A file contains any number of documents: as YAML, separated by ---, or as concatenated JSON; a list of documents
 // counts as its elements. A file that is given twice is read once. A config entry in Consul's format, which is
 // all that an HCL file can contain, is converted to a document. Errors in documents are returned as Problems.
-func ReadFiles(paths []string, stdin io.Reader) ([]Document, error) {
+//
+// An HCL file without a Kind is an error, unless it was found in a directory and skip, which may be nil, returns true.
+func ReadFiles(paths []string, stdin io.Reader, skip func(file string, isACLPolicy bool) bool) ([]Document, error) {
 	r := documentReader{seen: map[objectID]string{}}
 	read := map[string]bool{}
 	for _, path := range paths {
@@ -72,11 +74,14 @@ func ReadFiles(paths []string, stdin io.Reader) ([]Document, error) {
 			if read[absolute] { // a directory and a file in it were given
 				continue
 			}
-			read[absolute] = true
 			data, err := os.ReadFile(file)
 			if err != nil {
 				return nil, err
 			}
+			if skip != nil && file != path && isHCLWithoutKind(file, data) && skip(file, isACLPolicy(data)) {
+				continue
+			}
+			read[absolute] = true
 			r.addDocumentsFromFile(file, data)
 		}
 	}

@@ -16,7 +16,7 @@ func readTestFile(t *testing.T, name, text string) ([]Document, error) {
 	if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	documents, err := ReadFiles([]string{path}, nil)
+	documents, err := ReadFiles([]string{path}, nil, nil)
 	for i := range documents {
 		documents[i].Position = strings.TrimPrefix(documents[i].Position, filepath.Dir(path)+"/")
 	}
@@ -217,13 +217,13 @@ func TestLinks(t *testing.T) {
 	if err = errors.Join(err, os.WriteFile(file, []byte("kind: key\nname: a"), 0o600)); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := ReadFiles([]string{filepath.Join(dir, "current")}, nil); err == nil || !strings.Contains(err.Error(), "current/b.yaml:1: key a is already defined") {
+	if _, err := ReadFiles([]string{filepath.Join(dir, "current")}, nil, nil); err == nil || !strings.Contains(err.Error(), "current/b.yaml:1: key a is already defined") {
 		t.Errorf("error %v; the link to a directory and the one to a file must be followed", err)
 	}
-	if found, err := ReadFiles([]string{file, file}, nil); err != nil || len(found) != 1 {
+	if found, err := ReadFiles([]string{file, file}, nil, nil); err != nil || len(found) != 1 {
 		t.Errorf("a file that is given twice: %d documents, error %v; want one document", len(found), err)
 	}
-	if _, err := ReadFiles([]string{dir}, nil); err == nil || !strings.Contains(err.Error(), "current is a symbolic link to a directory and is not followed") {
+	if _, err := ReadFiles([]string{dir}, nil, nil); err == nil || !strings.Contains(err.Error(), "current is a symbolic link to a directory and is not followed") {
 		t.Errorf("error for a link to a directory in a directory: %v", err)
 	}
 }
@@ -239,7 +239,7 @@ func TestDirectoriesWhoseNamesBeginWithADot(t *testing.T) {
 	}
 	t.Chdir(filepath.Join(dir, "sub"))
 	for _, path := range []string{".", "..", "./", "././././.", "../../.config", dir} {
-		if found, err := ReadFiles([]string{path}, nil); err != nil || len(found) != 1 {
+		if found, err := ReadFiles([]string{path}, nil, nil); err != nil || len(found) != 1 {
 			t.Errorf("%s: %d documents, error %v; want one document", path, len(found), err)
 		}
 	}
@@ -260,7 +260,7 @@ func TestDirectories(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	found, err := ReadFiles([]string{dir, "-"}, strings.NewReader("kind: key\nname: d"))
+	found, err := ReadFiles([]string{dir, "-"}, strings.NewReader("kind: key\nname: d"), nil)
 	var names []string
 	for _, d := range found {
 		names = append(names, d.Name)
@@ -268,11 +268,11 @@ func TestDirectories(t *testing.T) {
 	if got := strings.Join(names, " "); got != "a b c d" || err != nil {
 		t.Errorf("documents %s, error %v; want a b c d", got, err)
 	}
-	if _, err := ReadFiles([]string{filepath.Join(dir, ".git/nothing")}, nil); err == nil {
+	if _, err := ReadFiles([]string{filepath.Join(dir, ".git/nothing")}, nil, nil); err == nil {
 		t.Error("a missing file was accepted")
 	}
 	empty := t.TempDir()
-	if _, err := ReadFiles([]string{empty}, nil); err == nil || !strings.Contains(err.Error(), "no .yaml, .yml, .json or .hcl files found") {
+	if _, err := ReadFiles([]string{empty}, nil, nil); err == nil || !strings.Contains(err.Error(), "no .yaml, .yml, .json or .hcl files found") {
 		t.Errorf("error for an empty directory: %v", err)
 	}
 }

@@ -56,6 +56,16 @@ func (s *desiredStateOptions) validateFlags(cmd *cobra.Command) error {
 	return nil
 }
 
+// skipFileWithoutKind reports whether to skip an HCL file without a Kind, and warns if so. The file may be a config
+// entry with a typo, which pruning would delete, so only ACL policies are skipped then.
+func (s *desiredStateOptions) skipFileWithoutKind(file string, isACLPolicy bool) bool {
+	if s.prune && !isACLPolicy {
+		return false
+	}
+	fmt.Fprintf(s.f.Streams.Err, "Warning: skipped %s: it has no Kind, so it is not a config entry\n", file)
+	return true
+}
+
 // planChanges returns the changes needed to reach the desired state want.
 func (s *desiredStateOptions) planChanges(ctx context.Context, want []manifest.Document) ([]manifest.Change, error) {
 	if _, err := s.conn.Client(); err != nil {
@@ -146,7 +156,7 @@ func (o *applyOptions) runApply(cmd *cobra.Command) error {
 	if err := o.validateFlags(cmd); err != nil {
 		return err
 	}
-	want, err := manifest.ReadFiles(o.files, o.f.Streams.In)
+	want, err := manifest.ReadFiles(o.files, o.f.Streams.In, o.skipFileWithoutKind)
 	if err != nil {
 		return err
 	}

@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"maps"
 	"net/http"
+	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
@@ -190,12 +192,70 @@ func TestDiffHidesSecretsOfNewObjects(t *testing.T) {
 		`{"kind":"external-node","name":"n","spec":{"Address":"a","Checks":[{"Name":"c","Definition":{"HTTP":"http://a",
 			"Interval":"1s","Header":{"Authorization":["a]","s3cret"]}}}]}}`,
 		`{"Kind":"service-router","Name":"web","Routes":[{"Destination":{"RequestHeaders":{"Set":{"authorization":"s3cret"}}}}]}`,
+		`{"Kind":"service-router","Name":"web","Routes":[{"Destination":{"RequestHeaders":{"Set":{"X-Api-Key":"s3cret",
+			"Cookie":"s3cret","Proxy-Authorization":"s3cret"}},"ResponseHeaders":{"Add":{"Set-Cookie":"s3cret"}}}}]}`,
+		`{"Kind":"service-router","Name":"web","Routes":[{"Match":{"HTTP":{"PathRegex":"/a{","Header":[
+			{"Name":"cookie","Regex":"\"s3cret{2}"},{"Name":"X-Api-Key","Prefix":"s3cret","Invert":true}]}}}]}`,
+		`{"Kind":"service-intentions","Name":"db","Sources":[{"Name":"a","Permissions":[{"Action":"allow","HTTP":{"Header":[
+			{"Name":"Authorization","Exact":"Bearer s3cret"},{"Name":"Proxy-Authorization","Suffix":"s3cret"}]}}]}]}`,
+		`{"Kind":"http-route","Name":"r","Rules":[{"Matches":[{"Headers":[{"Match":"exact","Name":"Authorization","Value":"s3cret"}]}]}]}`,
+		`{"Kind":"jwt-provider","Name":"p","JSONWebKeySet":{"Local":{"JWKS":"s3cretAA"}}}`,
 	} {
 		agent := clitest.NewAgent(t, responses{"GET /v1/query": {Body: "[]"}, "GET /v1/catalog/node/n": {Body: "null"}})
 		got := clitest.Do(t, NewDiffCommand, clitest.Run{Args: []string{"diff", "-f", "-"}, In: document, Agent: agent})
 		if strings.Contains(got.Out, "s3cret") || !strings.Contains(got.Out, "(hidden)") {
 			t.Errorf("diff of %s:\n%s%s\nwant the secret to be hidden", document, got.Out, got.Err)
 		}
+	}
+}
+
+func TestDiffOfHeaderMatches(t *testing.T) {
+	t.Parallel()
+	const router = `{"Kind":"service-router","Name":"web","Routes":[{"Match":{"HTTP":{"Header":[
+		{"Name":"Authorization","Exact":"%s"},{"Name":"X-Version","Exact":"v2"}]}}}]}`
+	have := fmt.Sprintf(router, "old")
+	agent := clitest.NewAgent(t, responses{"GET /v1/config/service-router/web": {Body: have}})
+	got := clitest.Do(t, NewDiffCommand, clitest.Run{Args: []string{"diff", "-f", "-", "-o", "jsonl"}, In: fmt.Sprintf(router, "new"), Agent: agent})
+	for _, want := range []string{`"Exact":"(hidden)"`, `"Exact":"(hidden, differs)"`, `"Exact":"v2"`} {
+		if !strings.Contains(got.Out, want) {
+			t.Errorf("output %s%s\nwant %s", got.Out, got.Err, want)
+		}
+	}
+}
+
+func TestOtherHCLFilesInADirectory(t *testing.T) {
+	t.Parallel()
+	const policy, misspelled = `key_prefix "a" { policy = "read" }`, "Knd = \"service-defaults\"\nName = \"web\""
+	for _, c := range []struct {
+		name, text, args string
+		code             int
+		want             string
+	}{
+		{"a policy", policy, "-f DIR", 0, "Warning: skipped "},
+		{"no Kind", misspelled, "-f DIR", 0, "Warning: skipped "},
+		{"a policy when pruning", policy, "-f DIR -l x -prune", 0, "Warning: skipped "},
+		{"no Kind when pruning", misspelled, "-f DIR -l x -prune", 2, "Kind is missing"},
+		{"a mesh entry that resembles a policy", "peering { peer_through_mesh_gateways = true }", "-f DIR -l x -prune", 2, "Kind is missing"},
+		{"a named file", policy, "-f FILE", 2, "Kind is missing"},
+		{"a named file after its directory", policy, "-f DIR -f FILE", 2, "Kind is missing"},
+		{"invalid syntax", "a {", "-f DIR", 2, "not valid HCL"},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			t.Parallel()
+			dir := t.TempDir()
+			file := filepath.Join(dir, "a.hcl")
+			if err := os.WriteFile(file, []byte(c.text), 0o600); err != nil {
+				t.Fatal(err)
+			}
+			args := strings.Fields("diff " + c.args)
+			for i, arg := range args {
+				args[i] = strings.NewReplacer("DIR", dir, "FILE", file).Replace(arg)
+			}
+			got := clitest.Do(t, NewDiffCommand, clitest.Run{Args: args, Agent: clitest.NewAgent(t, responses{})})
+			if got.Code != c.code || !strings.Contains(got.Err, c.want) {
+				t.Errorf("exit code %d, stderr %q; want %d and %q", got.Code, got.Err, c.code, c.want)
+			}
+		})
 	}
 }
 

@@ -16,7 +16,9 @@ func NewDiffCommand(f *cli.Factory) *cobra.Command {
 		Long: `List the objects that "ctl apply" would create (+), update (~) or delete (-),
 along with the contents of new objects and the lines that differ. Nothing is
 changed. The output includes KV values; use -o name to list only names. Tokens,
-private keys, auth method credentials and Authorization headers are redacted.
+private keys, auth method credentials, inline JWKS and the values of these
+headers are redacted: Authorization, Proxy-Authorization, Cookie, Set-Cookie,
+X-Api-Key and X-Consul-Token. Secrets in other fields are printed.
 
 The exit code is 0 if there are no differences, 1 if there are differences, and
 2 or higher on errors such as an invalid file.`,
@@ -27,7 +29,7 @@ ctl diff -f cluster/ -o name`,
 			if err := s.validateFlags(cmd); err != nil {
 				return err
 			}
-			want, err := manifest.ReadFiles(s.files, f.Streams.In)
+			want, err := manifest.ReadFiles(s.files, f.Streams.In, s.skipFileWithoutKind)
 			if err != nil {
 				return err
 			}

@@ -43,21 +43,39 @@ func toDifferences(changes []manifest.Change) []difference {
 // that a match is always a field. The keys of free-form maps keep the user's spelling, and a header can have a list of
 // values.
 var secretFieldPattern = lazyregexp.New(
-	`(?i)"(?:Token|Private_?Key|Service_?Account_?JWT|OIDC_?Client_?Secret|Authorization|X-Consul-Token)":` +
+	`(?i)"(?:Token|Private_?Key|Service_?Account_?JWT|OIDC_?Client_?Secret|JWKS|` + secretHeaders + `)":` +
 		`(?:` + jsonStringPattern + `|\[(?:` + jsonStringPattern + `,?)+\])`)
 
-const jsonStringPattern = `"(?:[^"\\]|\\.)*"`
+const (
+	jsonStringPattern = `"(?:[^"\\]|\\.)*"`
+	secretHeaders     = `(?:Proxy-)?Authorization|(?:Set-)?Cookie|X-Api-Key|X-Consul-Token`
+)
+
+// A header match is an object without nested objects, with the header in Name and the value in another field.
+var (
+	// flatObjectPattern also matches strings, so that a brace in a string never starts an object.
+	flatObjectPattern = lazyregexp.New(jsonStringPattern + `|\{(?:` + jsonStringPattern + `|[^{}"])*\}`)
+	secretNamePattern = lazyregexp.New(`(?i)"Name":"(?:` + secretHeaders + `)"`)
+	matchValuePattern = lazyregexp.New(`(?i)"(?:Exact|Prefix|Suffix|Contains|Regex|Value)":` + jsonStringPattern)
+)
 
 // redactedSpec returns a document's spec with its secrets redacted, for CI logs. If old is not nil, it marks the
 // secrets that differ from old's.
 func redactedSpec(d manifest.Document, old *manifest.Document) json.RawMessage {
-	return secretFieldPattern().ReplaceAllFunc(d.Spec, func(field []byte) []byte {
+	hideValue := func(field []byte) []byte {
 		name, _, _ := bytes.Cut(field, []byte(":"))
 		if old != nil && !bytes.Contains(old.Spec, field) {
 			return append(slices.Clone(name), `:"(hidden, differs)"`...)
 		}
 		return append(slices.Clone(name), `:"(hidden)"`...)
+	}
+	spec := flatObjectPattern().ReplaceAllFunc(d.Spec, func(object []byte) []byte {
+		if !secretNamePattern().Match(object) {
+			return object
+		}
+		return matchValuePattern().ReplaceAllFunc(object, hideValue)
 	})
+	return secretFieldPattern().ReplaceAllFunc(spec, hideValue)
 }
 
 var changeSymbols = map[string]string{"create": "+", "update": "~", "delete": "-"}

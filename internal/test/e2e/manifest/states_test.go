@@ -183,7 +183,7 @@ func parseManifest(t *testing.T, name, text string) []manifest.Document {
 	if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	found, err := manifest.ReadFiles([]string{path}, nil)
+	found, err := manifest.ReadFiles([]string{path}, nil, nil)
 	if err != nil {
 		t.Fatalf("%v\n%s", err, text)
 	}
