@@ -28,7 +28,7 @@ func (e *ForeignError) Error() string {
 	if e.Command != "" {
 		accept = "run `" + e.Command + "`"
 	}
-	return fmt.Sprintf("datacenter %[1]s is now %[2]s, but its data was replicated from cluster %[3]s; the replicated data "+
+	return fmt.Sprintf("datacenter %[1]s is now %[2]s instead of cluster %[3]s. The data replicated from the original cluster "+
 		"has been kept. Restore a snapshot of the original cluster in %[1]s, or %[4]s to replace the replicated "+
 		"data with the new cluster's data",
 		e.Datacenter, found, e.Pinned, accept)

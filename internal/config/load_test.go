@@ -293,7 +293,7 @@ func TestWarnings(t *testing.T) {
 		{name: "auto_encrypt without a certificate", texts: []string{`{"server":true,"auto_encrypt":{"allow_tls":true}}`}, want: []string{"cannot issue certificates because it has no certificate"}},
 		{name: "TLS", texts: []string{`{"server":true,"tls":{"defaults":{"ca_file":"a","cert_file":"b","key_file":"c","verify_incoming":true},"internal_rpc":{"verify_server_hostname":true}}}`}},
 		{name: "the place of a value that another setting gave", texts: []string{`{"server":true,"bootstrap_expect":1,"tls":{"defaults":{"verify_incoming":true}}}`},
-			want: []string{"a.json:1:74: tls.internal_rpc.verify_server_hostname: verify_incoming is enabled"}},
+			want: []string{"a.json:1:74: tls.internal_rpc.verify_server_hostname: any agent with a certificate can act as a server"}},
 		{name: "defaults of Consul", texts: []string{`{"session_ttl_min":"10s","ports":{"sidecar_min_port":21000},"acl":{"down_policy":"extend-cache"},"rpc":{}}`}},
 		{name: "removed from Consul", texts: []string{`{"telemetry":{"disable_compat_1.9":true,"enable_deprecated_names":false},"ports":{"rpc":8400}}`, "connect {\n enabled = true\n proxy {\n allow_managed_root = true\n }\n}"},
 			want: []string{"a.json:1:15: telemetry.disable_compat_1.9: ignored:", "ports.rpc: ignored:", "connect.proxy: ignored:"}},

@@ -69,8 +69,8 @@ func (c *Config) deriveDefaults(out *hclfile.Report) {
 		c.LogLevel = "ERROR"
 	}
 	if c.Bootstrap && c.Server && !c.DevMode { // before bootstrap_expect = 1 becomes bootstrap, which needs no warning
-		out.Warn(c.Origin("bootstrap"), "bootstrap", "this setting lets a server elect itself leader, so enabling it on more "+
-			"than one server can split the cluster; use bootstrap_expect instead")
+		out.Warn(c.Origin("bootstrap"), "bootstrap", "enabling this setting on more than one server can split the cluster, "+
+			"because each can elect itself leader; use bootstrap_expect instead")
 	}
 	if c.BootstrapExpect == 1 {
 		c.Bootstrap, c.BootstrapExpect = true, 0

@@ -301,7 +301,7 @@ func (r *resolver) resolveAdvertiseAddr(bind netip.Addr) netip.Addr {
 		r.markLastProblemHostSpecific()
 	}
 	if ip.IsLoopback() {
-		r.addWarning("advertise_addr", "this host has only loopback addresses; advertising %s, which other hosts cannot reach", ip)
+		r.addWarning("advertise_addr", "this host has only loopback addresses, so other hosts cannot reach it (advertising %s)", ip)
 	}
 	return ip
 }

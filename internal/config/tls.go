@@ -249,7 +249,7 @@ func (v validator) validateTLS() {
 	}
 	rpc := v.c.TLS.InternalRPC
 	if v.c.Server && rpc.VerifyIncoming && !rpc.VerifyServerHostname {
-		v.out.Warn(v.originOfSetting("tls.internal_rpc.verify_incoming"), "tls.internal_rpc.verify_server_hostname", "verify_incoming is enabled without verify_server_hostname, "+
-			"so any agent with a certificate can act as a server")
+		v.out.Warn(v.originOfSetting("tls.internal_rpc.verify_incoming"), "tls.internal_rpc.verify_server_hostname", "any agent with a certificate can act as a server, because "+
+			"verify_incoming is enabled without verify_server_hostname")
 	}
 }

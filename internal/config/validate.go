@@ -152,8 +152,8 @@ func (v validator) validateNodeAndDatacenter() {
 		v.addProblem([]string{key}, "use a different name", "%s can only contain lowercase alphanumeric, - or _ characters. received: %q", key, name)
 	}
 	if strings.Contains(c.Datacenter, "_") {
-		v.addWarning("datacenter", "%q contains an underscore, so `ctl tls cert create` cannot issue certificates "+
-			"for this datacenter; use a hyphen instead if you plan to enable TLS", c.Datacenter)
+		v.addWarning("datacenter", "`ctl tls cert create` cannot issue certificates for this datacenter because %q contains "+
+			"an underscore; use a hyphen instead if you plan to enable TLS", c.Datacenter)
 	}
 	if c.NodeID != "" {
 		if id, err := uuid.Parse(c.NodeID); err != nil || len(c.NodeID) != 36 {

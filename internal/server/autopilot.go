@@ -303,7 +303,7 @@ func (s *autopilotDelegate) addOrUpdateRaftPeer(ctx context.Context, server goss
 	}
 	for _, old := range peers {
 		if old.Address == server.Addr && old.ID != server.RaftID {
-			s.log.Info("server was replaced, swapping the old peer for the new one in the Raft configuration",
+			s.log.Info("replacing a Raft peer with the new server at the same address",
 				logging.KeyServer, server.Name, logging.KeyAddress, server.Addr, "id", server.RaftID, "old_id", old.ID)
 		}
 	}
@@ -349,7 +349,7 @@ func (s *autopilotDelegate) removeReplacedPeer(_ context.Context, nodeID, addres
 		if known[p.ID] || p.ID != nodeID && p.Address != address {
 			continue
 		}
-		s.log.Info("server was replaced, removing the old peer from the Raft configuration", logging.KeyAddress, p.Address, "id", p.ID)
+		s.log.Info("removing a replaced server from the Raft configuration", logging.KeyAddress, p.Address, "id", p.ID)
 		if err := wrapLeadershipError(s.pilot().RemoveServer(raft.ServerID(p.ID))); err != nil {
 			return err
 		}

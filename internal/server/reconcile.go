@@ -343,7 +343,7 @@ func (r *reconciler) deregisterLeftNode(ctx context.Context, tx *store.Txn, node
 		return err
 	}
 	if health == nil && (firstFailedAt.IsZero() || time.Since(firstFailedAt) < rejoinGracePeriod) {
-		return failure.New(failure.Conflict, "the member left, but its agent registered the node again; waiting for it to rejoin")
+		return failure.New(failure.Conflict, "waiting for the member to rejoin because its agent registered the node again after leaving")
 	}
 	return r.deregisterNode(ctx, node.Node)
 }
@@ -428,8 +428,8 @@ func (r *reconciler) hasNameConflict(node *catalog.Node, firstFailedAt time.Time
 }
 
 func nameConflictError(node *catalog.Node, m *gossip.Member) error {
-	return failure.Newf(failure.Conflict, "the node name belongs to a healthy node at %s (node ID %s), but gossip reports it "+
-		"at %s (node ID %s); if two hosts share this name, change node_name on one of them and restart it", node.Address, node.ID, m.Addr, m.Tags["id"])
+	return failure.Newf(failure.Conflict, "the node name belongs to a healthy node at %s (node ID %s). Gossip reports the "+
+		"same name at %s (node ID %s). If two hosts share this name, change node_name on one of them and restart it", node.Address, node.ID, m.Addr, m.Tags["id"])
 }
 
 // retireReplacedNode prepares the catalog for an alive member whose name belongs to an older node: one with another

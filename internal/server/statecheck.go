@@ -147,7 +147,7 @@ func (c *divergenceChecker) compareAndResetIfDiverged(ctx context.Context) {
 		if count <= len(peers)/2 {
 			continue
 		}
-		c.log.Error("this server's state differs from the majority, rejoining as a new server and replicating all data", "index", local.index)
+		c.log.Error("rejoining as a new server and replicating all data because this server's state differs from the majority", "index", local.index)
 		if err := c.node.Abandon(ctx, "differs", func() error { return nil }); err != nil && !errors.Is(err, context.Canceled) {
 			c.log.Error("failed to discard the diverged state", "error", err)
 		}

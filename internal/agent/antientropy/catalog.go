@@ -90,8 +90,8 @@ func (s *Syncer) checkNodeIDConflict(ctx context.Context, remote *local.RemoteNo
 	if err == nil && member.Alive && !strings.EqualFold(member.ID, node.ID) {
 		s.cfg.NameTaken(member.Address)
 	}
-	return failure.Newf(failure.Conflict, "node name %s is already registered to the agent at %s (node ID %s), but this agent "+
-		"is at %s (node ID %s); if both agents are running, change node_name on one of them and restart it", node.Name, remote.Address, remote.ID, node.Address, node.ID)
+	return failure.Newf(failure.Conflict, "node name %s is already registered to the agent at %s (node ID %s). This agent is "+
+		"at %s (node ID %s). If both agents are running, change node_name on one of them and restart it", node.Name, remote.Address, remote.ID, node.Address, node.ID)
 }
 
 // fetchRemovals returns this node's services and checks that others removed and that were not registered again. Servers

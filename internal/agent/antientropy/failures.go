@@ -15,8 +15,8 @@ const degradePath = "/v1/ctl/catalog/degrade"
 
 // blockedNote is appended to the output of a check that sendFailingChecksAsAgent sends. It explains why a check stays
 // critical in the catalog after it has recovered.
-const blockedNote = "\nThe token used to register this check was denied, so the catalog will not be updated when the check " +
-	"recovers. Re-register it with a valid token."
+const blockedNote = "\nThe catalog will not be updated when this check recovers, because the token used to register the check " +
+	"was denied. Re-register the check with a valid token."
 
 // sendFailingChecksAsAgent sends the status of the failing checks in list with the agent's token, so that a service
 // whose token was deleted does not stay healthy in the catalog. The client gains nothing by it: the servers change only

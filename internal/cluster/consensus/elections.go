@@ -103,5 +103,5 @@ func (e *electionPolicy) endProbationIfCaughtUp(logs raft.LogStore) {
 		return
 	}
 	e.probation.Store(nil)
-	e.log.Info("caught up with the leader, this server can vote again", logging.KeyIndex, p.Index, logging.KeyTerm, p.Term)
+	e.log.Info("this server has caught up with the leader and can vote again", logging.KeyIndex, p.Index, logging.KeyTerm, p.Term)
 }

@@ -83,7 +83,7 @@ func (c *commitMonitor) updateStuckSince(r *raft.Raft, stallLimit time.Duration)
 func (w *diskWatchdog) markDiskFull(err error) *diskFullState {
 	f := &diskFullState{since: time.Now(), err: err}
 	if w.full.CompareAndSwap(nil, f) {
-		w.log.Error("disk is full, rejecting writes until space is freed; reads are still served", logging.KeyError, err)
+		w.log.Error("rejecting writes because the disk is full; reads are still served, and writes resume when space is freed", logging.KeyError, err)
 		return f
 	}
 	if known := w.full.Load(); known != nil {

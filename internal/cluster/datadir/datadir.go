@@ -103,7 +103,7 @@ func OpenServerIdentity(dir, configured string, policy consensus.CorruptionPolic
 		_, kept := os.Stat(filepath.Join(dir, fileNodeID))
 		switch {
 		case ran == nil && kept == nil:
-			log.Warn("Raft log is missing, joining as a new server with a new node ID", logging.KeyPath, logDir)
+			log.Warn("joining as a new server with a new node ID because the Raft log is missing", logging.KeyPath, logDir)
 			if err := os.Remove(filepath.Join(dir, fileNodeID)); err != nil {
 				return "", nil, err
 			}
@@ -126,7 +126,7 @@ func OpenServerIdentity(dir, configured string, policy consensus.CorruptionPolic
 	if failed != nil {
 		return "", nil, errors.Join(err, failed)
 	}
-	log.Error("server identity file is corrupt, joining as a new server", logging.KeyError, err, "archived_to", archived)
+	log.Error("joining as a new server because the server identity file is corrupt", logging.KeyError, err, "archived_to", archived)
 	return OpenServerIdentity(dir, configured, policy, log)
 }
 
@@ -168,8 +168,8 @@ func CheckRejoinAge(dir string, maxAge time.Duration, now time.Time) error {
 		return fmt.Errorf("%s is corrupt: %w; if this server has been down for less than %v, remove the file", path, err, maxAge)
 	}
 	if downtime := now.Sub(time.Unix(m.LastSeenUnix, 0)); downtime > maxAge {
-		return fmt.Errorf("this server was last seen %v ago, which exceeds server_rejoin_age_max (%v), and may have been "+
-			"replaced; move data_dir aside to join as a new server, or remove %s if the cluster is still the same", downtime.Round(time.Minute), maxAge, path)
+		return fmt.Errorf("this server may have been replaced: it was last seen %v ago, which exceeds server_rejoin_age_max "+
+			"(%v). Move data_dir aside to join as a new server, or remove %s if the cluster is still the same", downtime.Round(time.Minute), maxAge, path)
 	}
 	return nil
 }

@@ -148,7 +148,7 @@ func readPeersFile(path string) ([]consensus.Server, error) {
 		servers = append(servers, consensus.Server{ID: id, Address: address.String(), Voter: !e.NonVoter})
 	}
 	if !slices.ContainsFunc(servers, func(s consensus.Server) bool { return s.Voter }) {
-		return nil, errors.New("all servers have non_voter set, so no leader can be elected")
+		return nil, errors.New("no leader can be elected because all servers have non_voter set")
 	}
 	return servers, nil
 }

@@ -235,8 +235,8 @@ func (a *admission) checkBelongsInPool(c *candidate) error {
 		return fmt.Errorf("member %q at %s rejected: it is in the WAN pool; join an agent's LAN port (`ports.serf_lan`, "+
 			"default %d), or join with -wan", c.name, c.addr, DefaultLANPort)
 	case a.kind == LAN && c.datacenter != a.datacenter:
-		return fmt.Errorf("member %q rejected: it is in datacenter %q, but this agent is in %q; a LAN pool cannot span "+
-			"datacenters, so fix `datacenter` or join with -wan",
+		return fmt.Errorf("member %q rejected: a LAN pool cannot span datacenters (it is in datacenter %q, but this agent is "+
+			"in %q); fix `datacenter` or join with -wan",
 			c.name, c.datacenter, a.datacenter)
 	case a.kind == WAN && c.datacenter == "":
 		return fmt.Errorf("member %q rejected: missing datacenter", c.name)
@@ -318,8 +318,8 @@ func (a *admission) blockForeignClusterLocked(members []*candidate) error {
 	if a.joining != "" {
 		a.rejection = joinRejection{cluster: foreign.cluster}
 	}
-	return fmt.Errorf("member %q at %s rejected: it is in cluster %s, but this agent is in cluster %s, and clusters cannot be "+
-		"merged. Check the address. A server whose cluster has no data switches clusters automatically within "+
+	return fmt.Errorf("member %q at %s rejected: clusters cannot be merged (it is in cluster %s, but this agent is in cluster "+
+		"%s). Check the address. A server whose cluster has no data switches clusters automatically within "+
 		"seconds. To move an agent that has data, export its KV data, stop it, empty its data_dir, and start it "+
 		"with retry_join set to the other cluster",
 		foreign.name, foreign.addr, shortClusterID(foreign.cluster), shortClusterID(ours))
@@ -549,8 +549,8 @@ func (a *admission) admitUnlessDuplicateLocked(c *candidate) error {
 		a.conflicts.record(conflict)
 		return conflict
 	case r.id != c.id && r.id != "" && r.rival != c.id && time.Since(r.since) < takeoverDelay:
-		return fmt.Errorf("member %q at %s temporarily rejected: its name belongs to the agent at %s, which failed less than "+
-			"%s ago and may recover",
+		return fmt.Errorf("member %q at %s temporarily rejected: its name belongs to the agent at %s. That agent failed less "+
+			"than %s ago and may recover",
 			c.name, c.addr, r.addr, takeoverDelay)
 	}
 	a.filter.Unblock(c.addr)

@@ -352,7 +352,7 @@ func (r *RetryJoin) reportFailedAttempt(attempt int, report joinReport, wait tim
 		if attempt == 1 {
 			level = slog.LevelInfo
 		}
-		r.log.Log(context.Background(), level, "no other agents to join yet, all addresses point to this agent",
+		r.log.Log(context.Background(), level, "no other agents to join yet because all addresses point to this agent",
 			"attempt", attempt, "retry_in", next)
 		return
 	}

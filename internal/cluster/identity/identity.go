@@ -347,10 +347,10 @@ func (s *Store) AdmitLegacyPeer(isRaft bool) error {
 	id := s.current.Get()
 	switch {
 	case id.Strict:
-		return failure.Newf(failure.Conflict, "the peer did not identify itself, which cluster %s requires; upgrade the peer", ShortClusterID(id.Cluster))
+		return failure.Newf(failure.Conflict, "cluster %s requires peers to identify themselves, but this peer did not; upgrade the peer", ShortClusterID(id.Cluster))
 	case isRaft && id.Recovery != Recovery{}:
-		return failure.New(failure.Conflict, "this cluster was recovered from raft/peers.json, which the peer's version does "+
-			"not support; upgrade the peer")
+		return failure.New(failure.Conflict, "the peer's version does not support clusters that were recovered from "+
+			"raft/peers.json; upgrade the peer")
 	case isRaft && id.Cluster == "" && !id.ByLog:
 		id.ByLog = true
 		return s.save(id)

@@ -175,7 +175,7 @@ func (s *Server) shutdownGracefully(hs *http.Server, lot *parking.Lot, cancelReq
 	if lot.Drain(graceful) == nil && hs.Shutdown(graceful) == nil {
 		return
 	}
-	s.cfg.Logger.Warn("requests did not finish before the shutdown timeout, canceling them", "timeout", s.cfg.DrainTimeout)
+	s.cfg.Logger.Warn("canceling requests that did not finish before the shutdown timeout", "timeout", s.cfg.DrainTimeout)
 	cancelRequests()
 	graceCtx, done := context.WithTimeout(context.Background(), cancelGrace)
 	defer done()

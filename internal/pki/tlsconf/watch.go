@@ -144,7 +144,7 @@ func (s *Store) reloadFiles() {
 		s.lastErr = err
 		s.mu.Unlock()
 		if isNewError {
-			s.log.Error("updated certificate files are invalid, still using the previous certificates", "error", err)
+			s.log.Error("still using the previous certificates because the updated certificate files are invalid", "error", err)
 		}
 		return
 	}

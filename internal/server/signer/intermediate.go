@@ -65,8 +65,8 @@ func parseAndVerifyCSR(text []byte) (*x509.CertificateRequest, error) {
 // does not allow intermediates.
 func (s *Signer) SignIntermediate(key crypto.PublicKey, datacenter, trustDomain string, serial uint64, now time.Time, ttl time.Duration) (string, error) {
 	if s.cert.MaxPathLen == 0 && s.cert.MaxPathLenZero {
-		return "", failure.New(failure.Invalid, "the root certificate does not allow intermediate certificates (pathlen:0), "+
-			"but secondary datacenters require them; set a RootCert without this constraint")
+		return "", failure.New(failure.Invalid, "secondary datacenters require intermediate certificates, but the root "+
+			"certificate does not allow them (pathlen:0); set a RootCert without this constraint")
 	}
 	end, err := s.clampedNotAfter(now, ttl)
 	if err != nil {

@@ -393,9 +393,9 @@ func TestMirror(t *testing.T) {
 		{Name: "without a prefix", Args: "kv mirror -from dc2", Code: 1, Err: "-from requires a source prefix, such as config/"},
 		{Name: "without a source", Args: "kv mirror config/", Code: 1, Err: "specify the source datacenter with -from"},
 		{
-			Name: "copies below their own source", Args: "kv mirror -from DC1 config/ config/copies/", Code: 1, Err: "Error: DC1 is both the source and the target datacenter, and the prefixes config/ and config/copies/ overlap",
+			Name: "copies below their own source", Args: "kv mirror -from DC1 config/ config/copies/", Code: 1, Err: "Error: the mirror would modify its own source: DC1 is both the source and the target datacenter, and the prefixes config/ and config/copies/ overlap",
 			Responses: map[string]clitest.Response{"GET /v1/agent/self": {Body: `{"Config":{"Datacenter":"dc1"}}`}},
 		},
-		{Name: "a source below its copies", Args: "kv mirror -datacenter dc2 -from dc2 config/a/ config/", Code: 1, Err: "Error: dc2 is both the source and the target datacenter, and the prefixes config/a/ and config/ overlap"},
+		{Name: "a source below its copies", Args: "kv mirror -datacenter dc2 -from dc2 config/a/ config/", Code: 1, Err: "Error: the mirror would modify its own source: dc2 is both the source and the target datacenter, and the prefixes config/a/ and config/ overlap"},
 	})
 }

@@ -161,8 +161,8 @@ func (o *mirrorOptions) checkPrefixOverlap(ctx context.Context, spec kvmirror.Sp
 	if !strings.EqualFold(localDC, spec.Datacenter) {
 		return nil
 	}
-	return cli.Failf("Error: %s is both the source and the target datacenter, and the prefixes %s and %s overlap, so the "+
-		"mirror would modify its own source; choose a different target prefix",
+	return cli.Failf("Error: the mirror would modify its own source: %s is both the source and the target datacenter, and the "+
+		"prefixes %s and %s overlap. Choose a different target prefix",
 		spec.Datacenter, spec.Prefix, spec.Target)
 }
 

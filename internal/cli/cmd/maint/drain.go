@@ -156,8 +156,8 @@ func (d *drainOptions) runDrain(ctx context.Context, name string) error {
 		return d.change.Record(name, "Node %s is in maintenance mode, and the catalog no longer returns its instances. DNS "+
 			"could not be checked: %v", name, dnsErr)
 	case remaining != "":
-		return cli.FailKindf(failure.Timeout, "Node %s is in maintenance mode, but after %v, DNS on agent %s still returns "+
-			"the node's instance of %s.", name, d.timeout, queried.Node, remaining)
+		return cli.FailKindf(failure.Timeout, "Node %s is in maintenance mode but is still discoverable. After %v, DNS on "+
+			"agent %s still returns the node's instance of %s.", name, d.timeout, queried.Node, remaining)
 	}
 	return d.change.Record(name, "Node %s is in maintenance mode. The catalog and DNS no longer return its instances.", name)
 }
@@ -217,13 +217,11 @@ func (d *drainOptions) findNodeAndAgents(ctx context.Context, client *consulapi.
 		case stopped != "" && d.undo:
 			return node, queried, nil, nil
 		case stopped != "":
-			return nil, nil, nil, cli.FailKindf(failure.Unavailable, "Maintenance mode can be enabled only by the node's agent, "+
-				"but %s. Nothing was changed.", stopped)
+			return nil, nil, nil, cli.FailKindf(failure.Unavailable, "Cannot enable maintenance mode: %s. Nothing was changed.", stopped)
 		}
 	}
 	if nodeAgent, err = d.conn.AgentForNode(ctx, queried, node.Node, d.addr); err != nil {
-		return nil, nil, nil, cli.ExitWithCode(failure.Unavailable.ExitCode(), cli.Failf("Maintenance mode can be changed only by the node's agent, "+
-			"but %w. Nothing was changed.", err))
+		return nil, nil, nil, cli.ExitWithCode(failure.Unavailable.ExitCode(), cli.Failf("Cannot change maintenance mode: %w. Nothing was changed.", err))
 	}
 	return node, queried, nodeAgent, nil
 }

@@ -120,7 +120,7 @@ func TestDrain(t *testing.T) {
 		},
 		{
 			Name: "maintenance needs the agent", Args: "drain --yes n1", Responses: dead, Code: 10,
-			Err: "Maintenance mode can be enabled only by the node's agent, but the agent on node n1 is not running (status: failed). Nothing was changed.\n",
+			Err: "Cannot enable maintenance mode: the agent on node n1 is not running (status: failed). Nothing was changed.\n",
 		},
 		{Name: "an empty name", Args: "drain ''", Code: 1, Err: "the node name must not be empty\n"},
 		{Name: "the way back asks nothing", Args: "drain -undo n1", Responses: undone, Out: "Node n1 is no longer in maintenance mode.\n"},
@@ -130,16 +130,16 @@ func TestDrain(t *testing.T) {
 		},
 		{
 			Name: "another node without it", Args: "drain --yes n1", Responses: onOther(`"RemoteActs":true`, `[{"Name":"n1"},{"Name":"n9","Tags":{"remote_acts":"1"}}]`), Code: 10,
-			Err: "Maintenance mode can be changed only by the node's agent, but remote operations are disabled on node n1; " +
+			Err: "Cannot change maintenance mode: remote operations are disabled on node n1; " +
 				`set "remote_operations": true in its agent configuration and restart the agent, or run this command on node n1 (the agent at http://127.0.0.1:`,
 		},
 		{
 			Name: "another node through an agent of an older version", Args: "drain --yes n1", Responses: onOther("", reachable), Code: 10,
-			Err: "Maintenance mode can be changed only by the node's agent, but agent n9 runs a version that cannot forward requests to other nodes; connect to a newer agent",
+			Err: "Cannot change maintenance mode: agent n9 runs a version that cannot forward requests to other nodes; connect to a newer agent",
 		},
 		{
 			Name: "a wrong address", Args: "drain --yes -addr=127.0.0.1:1 n1", Responses: through, Code: 10,
-			Err: "Maintenance mode can be changed only by the node's agent, but the agent on node n1 is unreachable at http://127.0.0.1:1: ",
+			Err: "Cannot change maintenance mode: the agent on node n1 is unreachable at http://127.0.0.1:1: ",
 		},
 		{
 			Name: "no such node", Args: "drain --yes n1", Responses: map[string]clitest.Response{nodeURL: {Body: "null"}}, Code: 13,
@@ -170,7 +170,7 @@ func TestDrainWaitsForDNS(t *testing.T) {
 	}
 	port, _ = serveDNS(t, 1<<30)
 	r = clitest.Do(t, maint.NewDrainCommand, clitest.Run{Args: []string{"drain", "--yes", "-timeout=1ms", "n1"}, Agent: clitest.NewAgent(t, nodeResponses(port, web1+","+web2))})
-	if want := "after 1ms, DNS on agent n1 still returns the node's instance of web."; r.Code != 15 || !strings.Contains(r.Err, want) {
+	if want := "After 1ms, DNS on agent n1 still returns the node's instance of web."; r.Code != 15 || !strings.Contains(r.Err, want) {
 		t.Errorf("got %+v, want code 15 and %q", r, want)
 	}
 }

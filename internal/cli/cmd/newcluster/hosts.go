@@ -116,8 +116,8 @@ func (c *clusterSpec) addOrReplaceHosts(ctx context.Context, flagName string, en
 	if len(c.Hosts) > 1 {
 		for _, m := range c.Hosts {
 			if m.Address.IsLoopback() {
-				return cli.Failf("%s has the loopback address %s, which other hosts cannot reach; specify its network "+
-					"address, or run `ctl demo` to start a local cluster", m.Name, m.Address)
+				return cli.Failf("other hosts cannot reach %s at the loopback address %s; specify its network address, or run "+
+					"`ctl demo` to start a local cluster", m.Name, m.Address)
 			}
 		}
 	}

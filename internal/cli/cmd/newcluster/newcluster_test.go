@@ -176,7 +176,7 @@ func TestInvalidArguments(t *testing.T) {
 		{"-servers a=-oProxyCommand=x x", `-servers: invalid host "a=-oProxyCommand=x"`},
 		{"-servers 10.0.0.1,, x", `-servers: invalid host ""`},
 		{"-servers 0.0.0.0 x", "-servers: 0.0.0.0 is not a valid host address"},
-		{"-servers 127.0.0.1 -clients 10.0.0.2 x", "server1 has the loopback address 127.0.0.1, which other hosts cannot reach"},
+		{"-servers 127.0.0.1 -clients 10.0.0.2 x", "other hosts cannot reach server1 at the loopback address 127.0.0.1"},
 		{"-servers localhost x", "-servers: localhost resolves only to the local address "},
 		{"-servers 10.0.0.1 -datacenter D_1 x", `-datacenter "D_1" is not valid in a certificate name`},
 		{"-add " + full, "-add requires -clients or -servers"},

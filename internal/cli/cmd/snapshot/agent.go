@@ -14,9 +14,9 @@ func newAgentStubCommand() *cobra.Command {
 		Hidden:             true,
 		DisableFlagParsing: true,
 		RunE: func(*cobra.Command, []string) error {
-			return cli.Failf("The leader saves scheduled snapshots, so no separate snapshot agent is needed and none was " +
-				"started. Copy the snapshot_agent block to the server configuration and run \"ctl reload\" on each server " +
-				"(see docs/how-to/backup-and-restore.md)")
+			return cli.Failf("No snapshot agent was started, because the leader saves scheduled snapshots itself. Copy the " +
+				"snapshot_agent block to the server configuration and run \"ctl reload\" on each server (see " +
+				"docs/how-to/backup-and-restore.md)")
 		},
 	}
 }

@@ -272,7 +272,7 @@ func buildRuleMatches(rule *entry.HTTPRouteRule) (list []*route.RouteMatch) {
 	return list
 }
 
-var errJWTUnsupported = errors.New("JWT verification is not supported here yet, so all requests are denied")
+var errJWTUnsupported = errors.New("all requests are denied because JWT verification is not supported here yet")
 
 // buildAPIGatewayRoutes returns the routes of an entry for an API gateway.
 func buildAPIGatewayRoutes(l *proxycfg.GatewayListener, r *entry.HTTPRoute) ([]*route.Route, error) {

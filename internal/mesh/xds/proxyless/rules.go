@@ -26,8 +26,8 @@ func (t *translation) enforceableIntentions() *intention.Rules {
 		for at, p := range i.Permissions {
 			checked, unsupportedHeader := enforceablePermission(p)
 			if unsupportedHeader != "" {
-				t.addProblem("permission %d of intention %s cannot be fully enforced because gRPC cannot match on header %s, "+
-					"so all requests that match its other conditions are denied; remove the header condition, or use Envoy", at+1, i, unsupportedHeader)
+				t.addProblem("permission %d of intention %s cannot be fully enforced because gRPC cannot match on header %s. "+
+					"All requests that match the permission's other conditions are denied; remove the header condition, or use Envoy", at+1, i, unsupportedHeader)
 			}
 			if checked != nil {
 				all = append(all, checked)

@@ -51,8 +51,8 @@ func (a *aclAPI) handleSetRolloutPhase(ctx context.Context, r *httpapi.Request) 
 		return nil, err
 	}
 	if b.Phase == acl.Off {
-		return nil, failure.New(failure.Invalid, "ACLs cannot be turned off once enabled; use the permissive phase instead, "+
-			"which restricts access only to tokens and snapshots")
+		return nil, failure.New(failure.Invalid, "ACLs cannot be turned off once enabled; use the permissive phase instead. "+
+			"In that phase, only tokens and snapshots are protected")
 	}
 	tx, _ := a.DB.Read()
 	if last, err := acl.LastBootstrapIndex(tx); err != nil || last == 0 && b.Phase == acl.Enforcing {

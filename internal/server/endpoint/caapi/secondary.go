@@ -126,10 +126,10 @@ func (a *caAPI) logSyncFailure(err error) {
 	_, signing, ok := TimeUntilExpiry(a.DB, time.Now())
 	switch {
 	case !ok:
-		a.Logger.Warn("failed to get an intermediate certificate from the primary datacenter, will retry; cannot sign certificates until then", attrs...)
+		a.Logger.Warn("cannot sign certificates: failed to get an intermediate certificate from the primary datacenter, will retry", attrs...)
 	case signing <= 0:
-		a.Logger.Error("failed to renew the expired intermediate certificate with the primary datacenter, will retry; cannot "+
-			"sign certificates until then", attrs...)
+		a.Logger.Error("cannot sign certificates: failed to renew the expired intermediate certificate with the primary "+
+			"datacenter, will retry", attrs...)
 	default:
 		a.Logger.Warn("failed to replicate root certificates from the primary datacenter, will retry",
 			append(attrs, "signing_until", time.Now().Add(signing).UTC().Truncate(time.Second))...)
@@ -302,8 +302,8 @@ func (a *caAPI) renewIntermediate(ctx context.Context, c *rootSync) error {
 		return err
 	}
 	if err := signer.CheckValidity(root, c.now); err != nil {
-		return failure.Newf(failure.Unavailable, "cannot use the root certificate from datacenter %s: %w; this server's time "+
-			"is %s, so check for clock skew",
+		return failure.Newf(failure.Unavailable, "cannot use the root certificate from datacenter %s: %w; check for clock "+
+			"skew (this server's time is %s)",
 			a.Primary, err, c.now.UTC().Format(time.RFC3339))
 	}
 	key, keyText, err := signer.NewKey(c.Settings.KeyType, c.Settings.KeyBits)

@@ -60,7 +60,7 @@ func (a *peeringAPI) waitForWriteQuota(ctx context.Context, p *peering.Peering, 
 	r := a.rateLimitersForPeering(p.ID)
 	if r.writes.Tokens() < float64(n) {
 		r.slowLog.Do(func() {
-			a.Logger.Warn("peer cluster is updating services or reconnecting too often, batching and delaying its updates",
+			a.Logger.Warn("throttling updates from the peer cluster because it changes services or reconnects too often",
 				"peer", p.Name, "writes_per_second", maxWritesPerSecond)
 		})
 	}

@@ -166,8 +166,8 @@ func (a *snapshotAPI) handleRestoreSnapshot(ctx context.Context, r *httpapi.Requ
 		var done bool
 		_, err := a.localClient.Put(ctx, path+"/finish", o, nil, &done)
 		if failure.Is(err, failure.OutcomeUnknown) {
-			return nil, failure.Newf(failure.OutcomeUnknown, "the leader failed during the restore, so the snapshot was "+
-				"either fully restored or not at all; run the restore again: %w", stripStatusFromError(err))
+			return nil, failure.Newf(failure.OutcomeUnknown, "the result is unknown because the leader failed during the "+
+				"restore. The snapshot was either fully restored or not at all; run the restore again: %w", stripStatusFromError(err))
 		}
 		if err != nil || done {
 			return &httpapi.Response{}, stripStatusFromError(err)

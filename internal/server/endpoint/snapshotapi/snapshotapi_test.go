@@ -195,7 +195,7 @@ func TestRejectedArchivesChangeNothing(t *testing.T) {
 	if status, resp, _ := s.do("PUT", "snapshot", archiveWithState(t, "\x83\xa9LastIndex")); status != 500 || !strings.Contains(resp, "cannot restore a Consul snapshot") {
 		t.Errorf("an archive of Consul: %d %s", status, resp)
 	}
-	if status, resp, _ := s.do("PUT", "snapshot", archiveWithState(t, "T\x07unknownE\x01\x00")); status != 501 || !strings.Contains(resp, `"unknown"`) || !strings.HasPrefix(resp, "the snapshot was saved by ctl v9") {
+	if status, resp, _ := s.do("PUT", "snapshot", archiveWithState(t, "T\x07unknownE\x01\x00")); status != 501 || !strings.Contains(resp, `"unknown"`) || !strings.HasPrefix(resp, "nothing was changed because the snapshot was saved by ctl v9") {
 		t.Errorf("an archive of a newer version: %d %s", status, resp)
 	}
 	if s.index != before || s.listKeys() != `["a","b"]` {

@@ -38,8 +38,8 @@ func (a *snapshotAPI) newUpload() (*upload, error) {
 		case r.err == nil:
 			_, r.err = file.Seek(0, io.SeekStart)
 		case failure.Is(r.err, failure.Unsupported) && r.meta.Producer != "":
-			r.err = failure.Newf(failure.Unsupported, "the snapshot was saved by %s, which is newer than the leader, so "+
-				"nothing was changed; upgrade the servers and try again: %w", r.meta.Producer, r.err)
+			r.err = failure.Newf(failure.Unsupported, "nothing was changed because the snapshot was saved by %s, which is "+
+				"newer than the leader; upgrade the servers and try again: %w", r.meta.Producer, r.err)
 		}
 		_ = from.Close() // further chunks are ignored, and the error is returned at the end
 	}()
