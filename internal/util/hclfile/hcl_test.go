@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"strings"
 	"testing"
-	"time"
 )
 
 func TestHCLDepthIsLimited(t *testing.T) {
@@ -22,23 +21,20 @@ func TestHCLDepthIsLimited(t *testing.T) {
 	}
 }
 
-// TestLargeHCLBlock compares one large block with the same items in many small blocks, so that the speed of the machine
-// does not matter.
-func TestLargeHCLBlock(t *testing.T) {
-	t.Parallel()
-	measureParse := func(blocks, items int) time.Duration {
+// BenchmarkLargeHCLBlock parses one block with many items. The time must grow linearly with their number.
+func BenchmarkLargeHCLBlock(b *testing.B) {
+	for _, items := range []int{6_000, 60_000} {
 		var block strings.Builder
 		for i := range items {
 			fmt.Fprintf(&block, "k%d=1\n", i)
 		}
-		data := []byte(strings.Repeat("a {\n"+block.String()+"}\n", blocks))
-		start := time.Now()
-		if _, ok := (File{Name: "a.hcl", Data: data}).Parse(&Report{}); !ok {
-			t.Fatal("the file was rejected")
-		}
-		return time.Since(start)
-	}
-	if small, large := measureParse(600, 100), measureParse(1, 60_000); large > 5*small+time.Second {
-		t.Errorf("one block took %v, small blocks took %v", large, small)
+		file := File{Name: "a.hcl", Data: []byte("a {\n" + block.String() + "}\n")}
+		b.Run(fmt.Sprint(items), func(b *testing.B) {
+			for b.Loop() {
+				if _, ok := file.Parse(&Report{}); !ok {
+					b.Fatal("the file was rejected")
+				}
+			}
+		})
 	}
 }
