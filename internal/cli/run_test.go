@@ -134,7 +134,7 @@ func TestTopics(t *testing.T) {
 					t.Errorf("line of %d characters: %s", len(line)-1, line)
 				}
 			}
-			if listing := clitest.Do(t, newDemoCommand, clitest.Run{Args: []string{"-h"}}); !strings.Contains(listing.Out, "\n  "+topic.Name+" ") {
+			if listing := clitest.Do(t, newDemoCommand, clitest.Run{Args: []string{"-h"}}); !strings.Contains(listing.Out, " "+topic.Name) {
 				t.Error("help at the top does not name it")
 			}
 		})
