@@ -583,7 +583,7 @@ to write policies or troubleshoot a 403. Every row is tested against running age
 Uppercase words are placeholders. For example, SERVICE is the name of the service that the request reads or changes.
 For requests that apply to the agent itself, NODE is the agent's node name. SOURCE and DESTINATION are service names.
 
-The last column shows what happens if the token does not have the permission. "Filtered" means that the request
+The last column shows what happens if the token does not have the permission. If results are filtered, the request
 succeeds, but the response omits data that the token cannot read.
 
 Grant each permission with a policy rule, as in these examples. Write access includes list and read access.
@@ -594,7 +594,7 @@ Grant each permission with a policy rule, as in these examples. Write access inc
 | operator:read | ` + "`operator = \"read\"`" + ` |
 | intention:write db | ` + "`service \"db\" { policy = \"read\" intentions = \"write\" }`" + ` |
 
-| Request | Required permissions | If missing |
+| Request | Required permissions | Without the permission |
 | --- | --- | --- |
 `
 
@@ -636,15 +636,15 @@ func (r row) replaceFixtures(text string) string {
 func TestPage(t *testing.T) {
 	text := pageHeader
 	for _, r := range readRows(t) {
-		without := "403"
+		without := "Denied with HTTP 403"
 		switch {
 		case r.requiredText == "none":
-			without = ""
+			without = "Allowed without a token"
 		case r.wantText == "" || r.wantText == exitMarker:
 		case r.method == http.MethodGet || strings.Contains(r.body, `"Verb":"get"`):
-			without = "filtered"
+			without = "Results are filtered"
 		default:
-			without = "operation fails"
+			without = "The operation fails"
 		}
 		request := "`" + r.method + " " + r.replaceFixtures(r.path) + "`"
 		if r.note != "" {
