@@ -25,8 +25,9 @@ func keepLANServersInWAN(ctx context.Context, localRaftID string, lan *roster.Ro
 	for {
 		_, changed := lan.Changes().Watch()
 		if names := foreign.update(lan.Members(), wan.Members(), time.Now()); len(names) > 0 {
-			log.Error("requests from other datacenters may reach the wrong cluster because another cluster in the WAN pool "+
-				"uses the same datacenter name; restart one of the clusters with an empty data_dir and a different `datacenter`", "servers", names)
+			log.Error("another cluster in the WAN pool uses the same datacenter name, so requests from other "+
+				"datacenters may reach the wrong cluster; restart one of the clusters with an empty data_dir "+
+				"and a different `datacenter`", "servers", names)
 		}
 		in := map[string]bool{}
 		for _, m := range wan.Members() {

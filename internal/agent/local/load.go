@@ -57,8 +57,8 @@ func (d *diskStore) journalPath() string { return filepath.Join(d.dir, registrat
 
 func (d *diskStore) logCorruption(found *journal.OpenResult) {
 	if found.TruncatedBytes > 0 {
-		d.log.Warn("discarded incomplete registrations: the agent or host stopped before they were saved and acknowledged. "+
-			"All other registrations were restored",
+		d.log.Warn("discarded incomplete registrations left by an unclean shutdown; all acknowledged "+
+			"registrations were restored",
 			logging.KeyFile, d.journalPath(), "offset", found.TruncatedAt, "bytes", found.TruncatedBytes)
 	}
 	for _, corruption := range found.Corruption {

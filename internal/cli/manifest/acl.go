@@ -84,11 +84,12 @@ func (o aclObjectJSON) omitReason() string {
 }
 
 // errInvalidName rejects a name that agents would reject, so that a diff reports it before apply.
-var errInvalidName = errors.New("the name must contain only letters, digits, hyphens and underscores, and be at most 256 " +
-	"characters long (128 for an auth method)")
+var errInvalidName = errors.New("the name must contain only letters, digits, hyphens and underscores; the maximum " +
+	"length is 256 characters (128 for an auth method)")
 
 func invalidIdentityError(field, name string) error {
-	return fmt.Errorf("%s must consist of lowercase letters and digits, with hyphens and underscores between them, not %q", field, name)
+	return fmt.Errorf("invalid %s %q: use only lowercase letters, digits, hyphens and underscores, and start and "+
+		"end with a letter or digit", field, name)
 }
 
 const pathPolicy = "/v1/acl/policy"

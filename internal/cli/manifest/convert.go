@@ -183,7 +183,7 @@ func (r *documentReader) convertScalar(n *yaml.Node, path string, t reflect.Type
 		if err == nil && utf8.Valid(text) {
 			return string(text)
 		}
-		r.addProblem(n, "%s must be text; put binary KV values in the Base64 field, without !!binary", path)
+		r.addProblem(n, "%s must be text; for binary KV values, use the Base64 field and omit the !!binary tag", path)
 	case t.Kind() == reflect.String:
 		return n.Value
 	case t.Kind() == reflect.Bool:

@@ -124,8 +124,8 @@ func TestErrorsHaveAPosition(t *testing.T) {
 		{"a slash at the end of a name", "a.yaml", "kind: policy\nname: a/", "a.yaml:1: policy a/: the name must contain only"},
 		{"a long name of a role", "a.yaml", "kind: role\nname: " + strings.Repeat("a", 257), "the name must contain only"},
 		{"a long name of an auth method", "a.yaml", "kind: auth-method\nspec: {Type: jwt}\nname: " + strings.Repeat("a", 129), "the name must contain only"},
-		{"an identity that agents refuse", "a.yaml", "kind: role\nname: a\nspec: {ServiceIdentities: [{ServiceName: Web}]}", "role a: ServiceName must consist of lowercase"},
-		{"a node that agents refuse", "a.yaml", "kind: role\nname: a\nspec: {NodeIdentities: [{NodeName: a.b, Datacenter: dc1}]}", "role a: NodeName must consist of lowercase"},
+		{"an identity that agents refuse", "a.yaml", "kind: role\nname: a\nspec: {ServiceIdentities: [{ServiceName: Web}]}", `role a: invalid ServiceName "Web": use only lowercase`},
+		{"a node that agents refuse", "a.yaml", "kind: role\nname: a\nspec: {NodeIdentities: [{NodeName: a.b, Datacenter: dc1}]}", `role a: invalid NodeName "a.b": use only lowercase`},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()

@@ -149,7 +149,7 @@ func normalizeAndValidateChecks(checks []ExternalCheck) error {
 		case !defined:
 			c.Status = cmp.Or(c.Status, api.Critical)
 			if !slices.Contains(checkStatuses, c.Status) {
-				return fmt.Errorf("the Status of check %q must be passing, warning or critical, not %q", c.CheckID, c.Status)
+				return fmt.Errorf("check %q has invalid Status %q: must be passing, warning or critical", c.CheckID, c.Status)
 			}
 		}
 	}

@@ -63,7 +63,8 @@ func openOrQuarantineStorage(c *Config, log *slog.Logger) (*storage, error) {
 	if err != nil {
 		return nil, err
 	}
-	log.Error("Raft data is corrupt; starting with no data and not voting until caught up with the leader",
+	log.Error("Raft data is corrupt; starting with no data. This server will not vote until it has caught up with "+
+		"the leader",
 		logging.KeyError, d, "archived_to", archived)
 	return openDiskStorage(c, log)
 }

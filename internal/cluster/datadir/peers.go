@@ -72,7 +72,8 @@ func recoverFromPeersFile(c consensus.Config, path string) error {
 			return nil, err
 		}
 		if len(unknown) > 0 {
-			c.Logger.Warn("peers.json lists servers that are not in this server's Raft configuration; check their IDs if no leader is elected",
+			c.Logger.Warn("peers.json lists servers that are not in this server's Raft configuration; if no "+
+				"leader is elected, check the IDs in the file",
 				"ids", unknown)
 		}
 		// The identity is written first: a recovered log must never be open to the servers that were removed.

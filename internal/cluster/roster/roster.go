@@ -293,7 +293,8 @@ func (r *Roster) recordProbe(result probeResult) (changed bool) {
 	alive := slices.ContainsFunc(t.hints, func(h gossip.Server) bool { return isAliveOrLeaving(h.Status) })
 	if alive && failing >= warnAfter && !t.warned {
 		t.warned = true
-		r.cfg.Logger.Warn("failed to verify a server on its RPC port after discovering it through gossip; check the network and TLS settings",
+		r.cfg.Logger.Warn("discovered a server through gossip but failed to verify it on its RPC port; check the "+
+			"network and TLS settings",
 			logging.KeyAddress, result.addr, logging.KeyError, err)
 	}
 	return changed

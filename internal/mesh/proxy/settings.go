@@ -103,7 +103,7 @@ func (n numericConfig) intOrDefault(name string, fallback int) int {
 		}
 	}
 	if number < 0 {
-		n.log.Error("using the default for a proxy.config setting that is not a positive number", "setting", name, "value", value, "default", fallback)
+		n.log.Error("proxy.config setting is not a positive number, using the default", "setting", name, "value", value, "default", fallback)
 		return fallback
 	}
 	return cmp.Or(number, fallback)

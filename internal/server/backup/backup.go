@@ -190,8 +190,8 @@ func (r *snapshotJob) saveAndPruneIfDue(ctx context.Context) (time.Duration, err
 	}
 	if others > 0 && !r.foreignLogged {
 		r.foreignLogged = true
-		r.Logger.Warn("found snapshots that another cluster or an older version saved for this datacenter; they will not be "+
-			"deleted automatically",
+		r.Logger.Warn("found snapshots for this datacenter from another cluster or an older version; they will "+
+			"not be deleted automatically",
 			"location", r.Storage.String(), "count", others, "cluster", cluster)
 	}
 	start := time.Now()

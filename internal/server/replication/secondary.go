@@ -57,7 +57,8 @@ func (r *Replicator) replicateSharedState(ctx context.Context, s endpoint.Shared
 			}
 			lastSuccess, reported = time.Now(), false
 		case !reported && time.Since(lastSuccess) > failureLogDelay:
-			log.Warn("failed to replicate from the primary datacenter, will retry; serving the existing replica until then", logging.KeyError, err)
+			log.Warn("failed to replicate from the primary datacenter, will retry; serving previously replicated "+
+				"data in the meantime", logging.KeyError, err)
 			reported = true
 		}
 	}

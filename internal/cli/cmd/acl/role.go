@@ -47,8 +47,8 @@ func newRoleWriteCommand(f *cli.Factory, update bool) *cobra.Command {
 		cmd.Use, cmd.Short = "update [options]", "Update a role"
 		nameUsage += "; to rename the role, pass its -id and the new name"
 		cmd.Long = `Update a role. The policies and identities that you specify are added to the
-existing ones. To replace the existing ones instead, use -no-merge. That flag
-also clears the description unless you pass -description.`
+existing ones. To replace them instead, use -no-merge. With -no-merge, the
+description is also cleared unless you pass -description.`
 		cmd.Example = "ctl acl role update -name ops -policy-name restart"
 		flags.StringVar(&id, "id", "", "`ID` of the role, or a unique ID prefix")
 	}

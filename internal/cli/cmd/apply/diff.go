@@ -15,10 +15,11 @@ func NewDiffCommand(f *cli.Factory) *cobra.Command {
 		Short: "Show the changes that ctl apply would make",
 		Long: `List the objects that "ctl apply" would create (+), update (~) or delete (-),
 along with the contents of new objects and the lines that differ. Nothing is
-changed. The output includes KV values; use -o name to list only names. Tokens,
-private keys, auth method credentials, inline JWKS and the values of these
-headers are redacted: Authorization, Proxy-Authorization, Cookie, Set-Cookie,
-X-Api-Key and X-Consul-Token. Secrets in other fields are printed.
+changed. The output includes KV values; use -o name to list only names.
+
+Tokens, private keys, auth method credentials and inline JWKS are redacted. The
+following headers are also redacted: Authorization, Proxy-Authorization, Cookie,
+Set-Cookie, X-Api-Key and X-Consul-Token. Secrets in other fields are printed.
 
 The exit code is 0 if there are no differences, 1 if there are differences, and
 2 or higher on errors such as an invalid file.`,

@@ -30,10 +30,11 @@ func newPruneCommand(f *cli.Factory) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "prune [options]",
 		Short: "Remove nodes and services that stay critical",
-		Long: `Remove service instances that have had a critical service check for at least
---critical-for. If a node's agent has been down for the same duration, the node
-is removed with all its services and checks. Use --dry-run to print the
-equivalent commands without running them.
+		Long: `Remove service instances that have been failing for a long time. An instance is
+removed if one of its service checks has been critical for at least the
+--critical-for duration. If a node's agent has been down that long, the node is
+removed with all its services and checks. Use --dry-run to print the equivalent
+commands without running them.
 
 A check is ignored if the servers have no record of when it became critical.`,
 		Example: `ctl catalog prune -critical-for=1h -dry-run

@@ -68,16 +68,16 @@ use. The probe verifies that:
   - each --service has enough passing instances
   - scheduled snapshots are being saved
 
-Maintenance mode does not count as a failure. Use --cluster to ignore the health
-of services that you do not list with --service.
+Maintenance mode does not count as a failure. With --cluster, service health is
+ignored, except for services listed with --service.
 
 By default, any missing server causes a warning. With --tolerance N, a missing
 server causes a warning only if the failure tolerance is below N.
 
-The probe expects the number of servers set by the autopilot setting min_quorum.
-If min_quorum is 0, it expects the highest number of voters the cluster has ever
-had, or bootstrap_expect if that is higher. When you probe another datacenter
-through a client agent, only min_quorum is used.
+The autopilot setting min_quorum sets the expected number of servers. If
+min_quorum is 0, the probe uses bootstrap_expect or the cluster's peak voter
+count, whichever is greater. This fallback does not apply when you probe another
+datacenter through a client agent.
 
 To expect fewer servers, run "ctl operator autopilot set-config -min-quorum N".
 

@@ -68,7 +68,7 @@ func (g *gatewayOptions) validateFlags(cmd *cobra.Command) error {
 	case cmd.Flags().Changed("sidecar-for"):
 		return cli.Usagef(cmd, "-gateway and -sidecar-for are mutually exclusive")
 	case !known:
-		return cli.Usagef(cmd, "-gateway must be mesh, ingress, terminating or api, not %q", g.kind)
+		return cli.Usagef(cmd, "invalid -gateway %q: must be mesh, ingress, terminating or api", g.kind)
 	case !g.register && (g.service != "" || g.wanAddress != "" || len(g.bindAddresses) > 0 || g.exposeServers || g.deregisterAfter != 0):
 		return cli.Usagef(cmd, "-service, -wan-address, -bind-address, -expose-servers and -deregister-after-critical require "+
 			"-register; without it, these settings come from the existing registration")

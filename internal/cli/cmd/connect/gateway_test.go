@@ -73,7 +73,7 @@ func TestGatewayFlags(t *testing.T) {
 	two := responses{"GET /v1/agent/services": {Body: `{"a":{"ID":"a","Kind":"mesh-gateway"},"b":{"ID":"b","Kind":"mesh-gateway"}}`}}
 	const settings = "-service, -wan-address, -bind-address, -expose-servers and -deregister-after-critical require -register; without it, these settings come from the existing registration"
 	clitest.Check(t, NewCommand, []clitest.Case{
-		{Name: "an unknown kind", Args: "connect envoy -gateway=x", Code: 1, Err: envoy(`-gateway must be mesh, ingress, terminating or api, not "x"`)},
+		{Name: "an unknown kind", Args: "connect envoy -gateway=x", Code: 1, Err: envoy(`invalid -gateway "x": must be mesh, ingress, terminating or api`)},
 		{Name: "no kind", Args: "connect envoy -register", Code: 1, Err: envoy("-register and -service require -gateway")},
 		{
 			Name: "an address without a gateway", Args: "connect envoy -sidecar-for web -address :1", Code: 1,

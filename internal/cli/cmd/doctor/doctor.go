@@ -51,11 +51,12 @@ context. Use -addr to query additional agents. Use -all to query up to 256
 members, servers first. With -all, every member must use the same HTTP port.
 
 One agent is enough for most checks. However, disks, clocks and open ports are
-checked only on the queried agents. To find out in which direction gossip is
-blocked between two agents, query both.
+checked only on the queried agents. If gossip between two agents is blocked,
+query both agents to find out which direction is affected.
 
-Your token is sent only to addresses that you specify. Each member discovered by
--all receives a single-use credential instead, which is valid only on that node.
+Your token is sent only to addresses that you specify. With -all, each
+discovered member receives a single-use credential instead of your token. The
+credential is valid only on that member.
 
 The checks cover:
 

@@ -15,8 +15,8 @@ func NewCommand(f *cli.Factory) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "event [options] [PAYLOAD]",
 		Short: "Send a user event to the agents in a datacenter",
-		Long: `Send a user event to all agents in a datacenter, or only to agents whose node
-and services match the given regular expressions. To receive events, run
+		Long: `Send a user event to the agents in a datacenter. To limit the recipients, filter
+by node, service or tag with regular expressions. To receive events, run
 "ctl watch -type=event". The name and payload are limited to about 400 bytes in
 total. Agents that are down when the event is sent do not receive it.`,
 		Example: `ctl event -name deploy v42

@@ -40,8 +40,8 @@ func NewCommand(f *cli.Factory) *cobra.Command {
 		Short:      "Show what is failing in the cluster right now",
 		Long: `Show the current health of the cluster: the leader, the members, service and
 check counts, and every check that is not passing, most severe first. If the
-cluster has no leader, the output shows the last state known to the server that
-responds.
+cluster has no leader, the output shows the responding server's last known
+state.
 
 Use "service NAME" to list the checks for all instances of a service and the
 nodes they run on. Use "node NAME" to list the checks for a node and all of its

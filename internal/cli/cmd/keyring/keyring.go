@@ -121,9 +121,9 @@ use".`,
 	}
 	removeStep = rotationStep{
 		name: "remove", short: "Remove a key that is no longer in use",
-		long: `Remove a key from every member. The command changes nothing if a member still
-uses the key as its primary key, or if an unreachable member might need the key
-later. The output lists the members that block the removal.`,
+		long: `Remove a key from every member. The key is not removed if it is still the
+primary key on any member, or if an unreachable member might still need it. The
+output lists the members that block the removal.`,
 		example: "ctl keyring remove pUqJrVyVRj5jsiYEkM/tFQYfWyJIv4s3XkvMwy7Cu5s=", progress: "==> Removing gossip encryption key...", action: "remove a gossip encryption key from all members",
 		run: (*api.Operator).KeyringRemove,
 	}

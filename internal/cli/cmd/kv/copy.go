@@ -43,8 +43,8 @@ func newMvCommand(f *cli.Factory) *cobra.Command {
 		SuggestFor: []string{"rename", "move"},
 		Short:      "Rename a key or all keys under a prefix",
 		Long: `Rename a key. With --recurse, rename every key that starts with FROM, replacing
-that prefix with TO. Each key is copied, and the original is then deleted unless
-it was modified in the meantime.` + copyHelpSuffix,
+that prefix with TO. Each key is copied, then the original is deleted. If the
+original changes during the rename, it is not deleted.` + copyHelpSuffix,
 		Example: `ctl kv mv config/limit config/max
 ctl kv mv -recurse config/ settings/
 ctl kv mv -recurse -dry-run config/ settings/`,

@@ -34,8 +34,8 @@ func newEditCommand(f *cli.Factory) *cobra.Command {
 		Use:   "edit [options] KEY",
 		Short: "Edit a value in your editor",
 		Long: `Open a key's value in $VISUAL, $EDITOR or vi, and save the result. A missing key
-is created, and an existing key keeps its flags. A trailing newline added by the
-editor is removed if the original value did not have one.
+is created, and an existing key keeps its flags. If the original value had no
+trailing newline and the editor adds one, the newline is removed.
 
 If another client changes the key while you edit, nothing is written and the
 exit code is 14. Whenever a write fails, the command shows the stored value and

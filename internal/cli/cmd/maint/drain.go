@@ -50,9 +50,9 @@ to forwards the request. Otherwise, the command connects directly to the node's
 HTTP API, assuming that all agents use the same port. Use -addr to specify a
 different address.
 
-Use -undo to end maintenance mode. If no agent is running on the node, -undo
-removes the maintenance check from the catalog, and the agent leaves
-maintenance mode when it restarts.
+Use -undo to end maintenance mode. If the node's agent is down, -undo removes
+the maintenance check from the catalog. The agent then leaves maintenance mode
+when it restarts.
 
 Exit codes:
 

@@ -23,8 +23,8 @@ func NewJoinCommand(f *cli.Factory) *cobra.Command {
 		Short: "Join the agent to a cluster",
 		Long: `Join the agent to a cluster, using the gossip address (host or host:port) of one
 or more existing members. The default port is 8301, or 8302 with -wan. The
-command succeeds if at least one address responds. To federate datacenters, join
-one server to one server in the other datacenter; the remaining servers join
+command succeeds if at least one address responds. To federate two datacenters,
+you only need to join one pair of servers; the remaining servers join
 automatically.`,
 		Example: `ctl join 192.168.17.161
 ctl join -wan dc2-server1.example.com`,

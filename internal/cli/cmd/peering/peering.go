@@ -83,9 +83,9 @@ func newGenerateTokenCommand(f *cli.Factory) *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "generate-token [options]", Short: "Generate a peering token for another cluster", Args: cli.NoArguments,
 		Long: `Generate and print a peering token that another cluster can use to peer with
-this one. The token can be used only once. Generating a new token for the same
-peer name invalidates the previous token if it has not been used. Keep the
-token secret: the first cluster to use it becomes the peer.
+this one. The token can be used only once. Generating a new token invalidates
+any unused token for the same peer name. Keep the token secret: the first
+cluster to use it becomes the peer.
 
 The servers in this cluster must have ports.grpc_tls set.`,
 		Example: "ctl peering generate-token -name east\nctl peering generate-token -name east -server-external-addresses lb:8503",

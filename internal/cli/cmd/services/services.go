@@ -164,8 +164,8 @@ that file exists. To deregister a service with an ID such as web.1, use -id
 web.1.
 
 Use --node to remove a service on another node from the catalog. If that node
-has an agent, the agent also deregisters the service, either immediately or when
-it comes back online.`,
+has an agent, the agent also deregisters the service. An offline agent does so
+when it reconnects.`,
 		Example: `ctl services deregister web
 ctl services deregister -node=n2 -id=web
 ctl services deregister web.json`,

@@ -41,8 +41,9 @@ func newCertCreateCommand(f *cli.Factory) *cobra.Command {
 			"dc1-server-consul-0.pem and dc1-server-consul-0-key.pem. The certificate is\n" +
 			"signed by the CA that `ctl tls ca create` created in the same directory. Specify\n" +
 			"exactly one of -server, -client or -cli.\n\n" +
-			"A server certificate contains the name server.DATACENTER.DOMAIN, which agents\n" +
-			"with verify_server_hostname use to identify servers. Install it only on servers.\n\n" +
+			"A server certificate contains the name server.DATACENTER.DOMAIN. When\n" +
+			"verify_server_hostname is enabled, agents identify servers by this name, so\n" +
+			"install server certificates only on servers.\n\n" +
 			"Use -node to add the node name to the certificate. This lets a client agent\n" +
 			"prove its identity to the servers, and is required for remote_operations.",
 		Example: `ctl tls cert create -server -dc dc1

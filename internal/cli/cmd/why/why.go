@@ -53,8 +53,8 @@ DNS excludes instances with a critical check. If dns_config.only_passing is set
 on the agent, DNS also excludes instances with a warning. Queries with ?passing
 always exclude critical and warning instances.
 
-The output includes the time of each status change that is still in the servers'
-history. Servers that run Consul do not keep a history.
+The output shows when each status changed, if the change is still in the
+servers' history. Consul servers do not keep a history.
 
 With two services, the command shows whether the first can connect to the
 second through the service mesh. This covers the source proxy, its upstream,
@@ -70,8 +70,7 @@ Exit codes:
   16  DNS returns no instances, all of the service's sidecar proxies are
       failing, or the connection does not work
 
-The exit code ignores the permissions of the ACL token that the agent uses for
-DNS queries.`,
+The permissions of the agent's DNS token do not affect the exit code.`,
 		Example: `ctl why web
 ctl why web db
 ctl why -tag v2 web

@@ -47,7 +47,8 @@ func Open(file, key string, log *slog.Logger) (*memberlist.Keyring, error) {
 		switch {
 		case err == nil:
 			if key != "" && !slices.Contains(keys, key) {
-				log.Warn("ignoring the `encrypt` key because the keyring file contains different keys and takes precedence",
+				log.Warn("ignoring the `encrypt` key because the keyring file contains different keys; the "+
+					"keyring file takes precedence",
 					logging.KeyFile, file, "hint", "rotate keys with the keyring API, or remove the file to use `encrypt`")
 			}
 			return newKeyring(keys)

@@ -298,8 +298,8 @@ func newRejectionWelcome(err error) *peerlink.Welcome {
 
 // errUnknownPeering does not terminate the caller's peering. A cluster that was rebuilt, or restored from an older
 // snapshot, has deleted nothing, and may get the peering back with the next restore.
-var errUnknownPeering = errors.New("unknown peering: it was deleted, or the cluster lost it and must be restored from a " +
-	"snapshot that includes the peering")
+var errUnknownPeering = errors.New("unknown peering: it was deleted or lost; to recover a lost peering, restore a " +
+	"snapshot that includes it")
 
 // authenticateOrRedeemToken returns the peering that a connection belongs to. If the Hello has a token's secret, the
 // token is redeemed.

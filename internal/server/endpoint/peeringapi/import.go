@@ -60,7 +60,7 @@ func (a *peeringAPI) waitForWriteQuota(ctx context.Context, p *peering.Peering, 
 	r := a.rateLimitersForPeering(p.ID)
 	if r.writes.Tokens() < float64(n) {
 		r.slowLog.Do(func() {
-			a.Logger.Warn("throttling updates from the peer cluster because it changes services or reconnects too often",
+			a.Logger.Warn("throttling updates from the peer cluster: too many service changes or reconnections",
 				"peer", p.Name, "writes_per_second", maxWritesPerSecond)
 		})
 	}
