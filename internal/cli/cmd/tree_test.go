@@ -389,10 +389,9 @@ func TestSuggestionsForOtherToolsNames(t *testing.T) {
 		}
 		for line := range strings.SplitSeq(want, " or ") {
 			args := strings.Fields(line)[1:]
-			if c, rest := argv.FindCommand(newTree(), args); len(rest) > 0 && c.HasSubCommands() {
-				t.Errorf("ctl %s suggests %q, which is not a command", typed, line)
+			if c, rest := argv.FindCommand(newTree(), args); !c.HasSubCommands() || len(rest) > 0 {
+				checkFlagsParse(t, args) // fails if the command does not exist
 			}
-			checkFlagsParse(t, args)
 		}
 	}
 }
