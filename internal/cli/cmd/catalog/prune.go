@@ -42,7 +42,8 @@ ctl catalog prune -critical-for=72h -yes`,
 		Args: cli.NoArguments,
 		RunE: func(cmd *cobra.Command, _ []string) error { return o.run(cmd.Context()) },
 	}
-	cmd.Flags().DurationVar(&o.criticalFor, "critical-for", 0, "minimum `DURATION` in the critical state, such as 1h")
+	cmd.Flags().DurationVar(&o.criticalFor, "critical-for", 0, "only include entries that have been critical for at least "+
+		"`DURATION`, such as 1h")
 	o.conn = f.ConnectServer(cmd)
 	o.change = f.Change(cmd, o.conn)
 	o.change.RequireConfirmation()

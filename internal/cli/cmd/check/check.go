@@ -79,7 +79,7 @@ min_quorum is 0, the probe uses bootstrap_expect or the cluster's peak voter
 count, whichever is greater. This fallback does not apply when you probe another
 datacenter through a client agent.
 
-To expect fewer servers, run "ctl operator autopilot set-config -min-quorum N".
+To lower the expected number of servers, run "ctl operator autopilot set-config -min-quorum N".
 
 Output formats are text, nagios (plugin output with performance data),
 prometheus (for the node exporter's textfile collector) and json.
@@ -111,9 +111,8 @@ ctl check -format prometheus > cluster.prom`,
 		"warns below 3 passing instances and is critical below 2; both default to 1 (repeatable)")
 	flags.BoolVar(&o.cluster, "cluster", false, "check only the cluster and the services listed with --service")
 	flags.IntVar(&o.tolerance, "tolerance", -1, "warn if the failure tolerance is below `N`; -1 warns if any server is missing")
-	flags.Uint64Var(&o.gapWarning, "gap-warning", defaultGapWarning, "warn if a server is this many Raft log `ENTRIES` behind the leader")
-	flags.Uint64Var(&o.gapCritical, "gap-critical", defaultGapCritical, "report critical if a server is this many Raft log `ENTRIES` "+
-		"behind the leader")
+	flags.Uint64Var(&o.gapWarning, "gap-warning", defaultGapWarning, "warn if a server is `N` Raft log entries behind the leader")
+	flags.Uint64Var(&o.gapCritical, "gap-critical", defaultGapCritical, "report critical if a server is `N` Raft log entries behind the leader")
 	flags.DurationVar(&o.timeout, "timeout", 10*time.Second, "maximum `DURATION` to wait before reporting unfinished checks as unknown")
 	// This fails only if the flag does not exist.
 	_ = cmd.RegisterFlagCompletionFunc("format", cobra.FixedCompletions(outputFormats(), cobra.ShellCompDirectiveNoFileComp))

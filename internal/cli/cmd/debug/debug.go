@@ -110,8 +110,7 @@ ctl debug -capture metrics,logs -archive=false`,
 	flags.StringSliceVar(&o.capture, "capture", nil, "`TARGET` to capture (repeatable): "+strings.Join(captureTargets, ", ")+" (default all)")
 	flags.DurationVar(&o.duration, "duration", 5*time.Minute, "`DURATION` of the capture, at least 10s")
 	flags.DurationVar(&o.interval, "interval", 30*time.Second, "`DURATION` between metrics and profile captures, at least 5s")
-	flags.DurationVar(&o.since, "since", 0, "`DURATION` of past logs to include (ignored, because agents do not "+
-		"retain past logs)")
+	flags.DurationVar(&o.since, "since", 0, "accepted for compatibility; `DURATION` has no effect because agents do not retain past logs")
 	flags.StringVar(&o.output, "output", "", "`PATH` of the archive, without the .tar.gz extension (default consul-debug-TIME)")
 	flags.BoolVar(&o.archive, "archive", true, "create a compressed archive; if false, write a directory instead")
 	flags.StringVar(&o.maxSize, "max-size", "512MiB", "stop the capture when it reaches this uncompressed `SIZE`")

@@ -53,8 +53,7 @@ ctl kv get -watch -once -timeout 10m config/limit`,
 	flags.BoolVar(&o.detailed, "detailed", false, "include indexes, flags, session and expiration time")
 	flags.BoolVar(&o.keys, "keys", false, "list key names without their values")
 	flags.BoolVar(&o.recurse, "recurse", false, "read all keys that start with the prefix")
-	flags.StringVar(&o.separator, "separator", "/", "with --keys, truncate each key name at the first `STRING` "+
-		"after the prefix")
+	flags.StringVar(&o.separator, "separator", "/", "with --keys, truncate each key name at the first `SEPARATOR` after the prefix")
 	flags.Uint64Var(&o.atIndex, "at", 0, "show the value at this `INDEX`, if it is still in the key's history")
 	o.out = f.Output(cmd)
 	o.conn = f.ConnectServer(cmd)

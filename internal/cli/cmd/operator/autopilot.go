@@ -134,7 +134,7 @@ ctl operator autopilot set-config -min-quorum=3 -last-contact-threshold=500ms`,
 	flags.Uint64Var(&o.maxTrailing, "max-trailing-logs", 0, "maximum `NUMBER` of log entries a server can lag behind before "+
 		"it is considered unhealthy")
 	flags.UintVar(&o.minQuorum, "min-quorum", 0, "minimum `NUMBER` of voters to keep when removing failed servers")
-	flags.DurationVar(&o.stabilization, "server-stabilization-time", 0, "`DURATION` a new server must be healthy before it becomes a voter")
+	flags.DurationVar(&o.stabilization, "server-stabilization-time", 0, "promote a new server to voter after it has been healthy for `DURATION`")
 	flags.StringVar(&o.zoneTag, "redundancy-zone-tag", "", "accepted for compatibility; `TAG` has no effect")
 	flags.BoolVar(&o.noMigration, "disable-upgrade-migration", false, "accepted for compatibility; has no effect")
 	flags.StringVar(&o.versionTag, "upgrade-version-tag", "", "accepted for compatibility; `TAG` has no effect")

@@ -352,7 +352,7 @@ func (b *registerBody) toRegistration(datacenter string) (*catalog.Registration,
 		return nil, failure.Newf(failure.Invalid, "Bad node ID: %q is not a UUID", b.ID)
 	}
 	if len(b.Checks) > maxChecks {
-		return nil, failure.Newf(failure.TooLarge, "Checks contains more than %d checks; split them across multiple registrations", maxChecks)
+		return nil, failure.Newf(failure.TooLarge, "the Checks field has more than %d entries; split them across multiple registrations", maxChecks)
 	}
 	reg := &catalog.Registration{
 		Node: catalog.Node{
