@@ -223,7 +223,7 @@ func parsePattern(pattern string) (*endpoint, error) {
 	case strings.ContainsAny(suffix, "{}"):
 		return nil, errors.New("more than one wildcard")
 	case suffix != "" && (e.raw || !strings.HasPrefix(suffix, "/")):
-		return nil, errors.New("wildcard is followed by text that it would match itself")
+		return nil, errors.New("ambiguous pattern: the wildcard also matches the text that follows it")
 	}
 	return e, nil
 }

@@ -465,7 +465,7 @@ func (r *reconciler) retireReplacedNode(ctx context.Context, m gossip.Member, ol
 		_, err := r.apply(ctx, catalog.TypeRegister, &catalog.Registration{Node: anonymous, At: time.Now().Unix()})
 		return err
 	}
-	r.log.Info("member was replaced at a different address, deregistering the old node", logging.KeyNode, m.Name,
+	r.log.Info("another node has taken over the name, deregistering the old node", logging.KeyNode, m.Name,
 		logging.KeyAddress, m.Addr, "old_address", oldNode.Address)
 	return r.deregisterNode(ctx, oldNode.Node)
 }
