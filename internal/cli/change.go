@@ -83,10 +83,7 @@ func (f *Factory) FileChange(cmd *cobra.Command) *Change {
 func (f *Factory) registerChangeFlags(cmd *cobra.Command, scope string) *Change {
 	c := &Change{f: f, out: f.Output(cmd)}
 	cmd.Flags().BoolVar(&c.dryRun, dryRunFlag, false, "show what would be done without making changes")
-	if cmd.Annotations == nil {
-		cmd.Annotations = map[string]string{}
-	}
-	cmd.Annotations[changeKey] = scope
+	setAnnotation(cmd, changeKey, scope)
 	run := cmd.RunE
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		c.action = strings.TrimPrefix(cmd.CommandPath(), cmd.Root().Name()+" ")

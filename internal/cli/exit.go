@@ -145,10 +145,7 @@ const detailedKey = "ctl.exit.detailed"
 // UseDetailedExitCodes makes cmd always use detailed exit codes. It is for commands that Consul does not
 // have, where no existing script expects exit code 1.
 func UseDetailedExitCodes(cmd *cobra.Command) {
-	if cmd.Annotations == nil {
-		cmd.Annotations = map[string]string{}
-	}
-	cmd.Annotations[detailedKey] = "true"
+	setAnnotation(cmd, detailedKey, "true")
 }
 
 const (

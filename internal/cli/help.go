@@ -45,6 +45,14 @@ func writeHelp(w io.Writer, cmd *cobra.Command) {
 	}
 }
 
+// setAnnotation sets an annotation of cmd and keeps its other annotations.
+func setAnnotation(cmd *cobra.Command, key, value string) {
+	if cmd.Annotations == nil {
+		cmd.Annotations = map[string]string{}
+	}
+	cmd.Annotations[key] = value
+}
+
 // featuredKey is the annotation of a command whose summary appears in a grouped list.
 const featuredKey = "featured"
 
@@ -56,10 +64,7 @@ func AddCommandGroup(parent *cobra.Command, title string, featured, others []str
 		switch {
 		case slices.Contains(featured, sub.Name()):
 			sub.GroupID = title
-			if sub.Annotations == nil {
-				sub.Annotations = map[string]string{}
-			}
-			sub.Annotations[featuredKey] = "true"
+			setAnnotation(sub, featuredKey, "true")
 		case slices.Contains(others, sub.Name()):
 			sub.GroupID = title
 		}
