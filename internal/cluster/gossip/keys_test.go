@@ -91,7 +91,7 @@ func TestKeyringFile(t *testing.T) {
 		{"disabled", "", redKey, true, true, nil, "", ""},
 		{"disabled and ignored", `["` + blueKey + `"]`, "", true, false, []string{blueKey}, "", ""},
 		{"none", "", "", false, false, nil, "", ""},
-		{"damaged", `["`, redKey, false, false, nil, "", "is corrupt"},
+		{"corrupt", `["`, redKey, false, false, nil, "", "is corrupt"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			dir := t.TempDir()

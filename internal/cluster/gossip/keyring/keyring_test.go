@@ -34,7 +34,7 @@ func TestOpen(t *testing.T) {
 			[]string{blueKey, redKey}, []string{blueKey, redKey}, "", ""},
 		{"no key is configured", `["` + blueKey + `"]`, "", []string{blueKey}, []string{blueKey}, "", ""},
 		{"no file and no key", "", "", nil, nil, "", ""},
-		{"a damaged file", `["`, redKey, nil, nil, "", "is corrupt"},
+		{"a corrupt file", `["`, redKey, nil, nil, "", "is corrupt"},
 		{"a file without keys", `[]`, redKey, nil, nil, "", "is empty"},
 		{"a key of a wrong size", `["YWJj"]`, redKey, nil, nil, "", "key 1: Invalid key: key size must be 16, 24 or 32 bytes"},
 	} {
