@@ -51,12 +51,15 @@ func (s *Server) firstCommandOfTerm() []byte {
 	return entry
 }
 
-// checkCommandSupported fails with Unsupported if some server in the cluster may not support the command yet. A new
-// leader needs a moment to find out, especially in a new cluster; the check waits for it.
-func (f *logFormatManager) checkCommandSupported(ctx context.Context, typ uint8) error {
+// checkCommandSupported fails with Unsupported if some server in the cluster may not support the command, or a field
+// of its body, yet. A new leader needs a moment to find out, especially in a new cluster; the check waits for it.
+func (f *logFormatManager) checkCommandSupported(ctx context.Context, typ uint8, body codec.Message) error {
 	need, ok := f.db.CommandFormat(typ)
 	if !ok {
 		return failure.Newf(failure.Internal, "no module declares command type %d", typ)
+	}
+	if b, ok := body.(store.Extended); ok {
+		need = max(need, b.RequiredFormat())
 	}
 	if need == 0 || typ == clusterinfo.TypeChange {
 		return nil

@@ -472,7 +472,7 @@ const maxCommandBytes = 31 << 20
 // Apply implements endpoint.Applier: it proposes a command to the log and returns its result once this server has
 // applied it.
 func (s *Server) Apply(ctx context.Context, typ uint8, body codec.Message) (any, error) {
-	if err := s.format.checkCommandSupported(ctx, typ); err != nil {
+	if err := s.format.checkCommandSupported(ctx, typ, body); err != nil {
 		return nil, err
 	}
 	entry, err := codec.EncodeEntry(typ, body)

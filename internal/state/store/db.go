@@ -61,11 +61,11 @@ func (d *DB) CommandFormat(typ uint8) (format uint64, ok bool) {
 	return c.Format, true
 }
 
-// NewestFormat returns the newest log format: the highest one in which a command was introduced.
+// NewestFormat returns the newest log format: the highest one in which a command or a field was introduced.
 func (d *DB) NewestFormat() (newest uint64) {
 	for _, c := range d.schema.commands {
 		if c != nil {
-			newest = max(newest, c.Format)
+			newest = max(newest, c.Format, c.FieldsFormat)
 		}
 	}
 	return newest

@@ -59,6 +59,16 @@ type Command struct {
 	// Format is the log format that introduced the command; 0 is the first. The command is written to the log only if
 	// every server supports this format (see package clusterinfo).
 	Format uint64
+	// FieldsFormat is the newest log format that added fields to the command's body, which then implements Extended; 0
+	// if none did.
+	FieldsFormat uint64
+}
+
+// Extended is a command body that has fields that are newer than the command. An older server would skip such fields
+// and store a different state, so a body that uses them is written to the log only if every server supports them.
+type Extended interface {
+	// RequiredFormat returns the oldest log format that has all the fields that are set.
+	RequiredFormat() uint64
 }
 
 // NewCommand returns a command whose entries contain an encoded Body. Entries that cannot be decoded are rejected.
@@ -84,6 +94,12 @@ func NewCommand[Body any, Encoded interface {
 // WithFormat returns a copy of the command with another Format.
 func (c Command) WithFormat(format uint64) Command {
 	c.Format = format
+	return c
+}
+
+// WithFieldsFormat returns a copy of the command with another FieldsFormat.
+func (c Command) WithFieldsFormat(format uint64) Command {
+	c.FieldsFormat = format
 	return c
 }
 
