@@ -6,6 +6,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/ctl-sh/ctl/internal/state/autopilot"
 	"github.com/ctl-sh/ctl/internal/state/clusterinfo"
 	"github.com/ctl-sh/ctl/internal/state/kv"
 	"github.com/ctl-sh/ctl/internal/state/store/storetest"
@@ -34,17 +35,34 @@ func TestCommandsOfNewerFormats(t *testing.T) {
 				storetest.Apply(t, f.db, 1, clusterinfo.TypeChange, &clusterinfo.Change{ID: "a", Format: 1})
 				time.AfterFunc(time.Second, func() { c.learn(t, f) })
 				start := time.Now()
-				err := f.checkCommandSupported(t.Context(), kv.TypeExpiring)
+				err := f.checkCommandSupported(t.Context(), kv.TypeExpiring, nil)
 				if took := time.Since(start); took != c.after {
 					t.Errorf("took %v, want %v", took, c.after)
 				}
 				if c.want == "" && err != nil || c.want != "" && (!failure.Is(err, failure.Unsupported) || !strings.HasSuffix(err.Error(), c.want)) {
 					t.Errorf("error %v, want one with %q", err, c.want)
 				}
-				if err := f.checkCommandSupported(t.Context(), kv.TypeChange); err != nil {
+				if err := f.checkCommandSupported(t.Context(), kv.TypeChange, nil); err != nil {
 					t.Errorf("a command of the first format: %v", err)
 				}
 			})
 		})
+	}
+}
+
+func TestFieldsOfNewerFormats(t *testing.T) {
+	f := &logFormatManager{db: storetest.Open(t, clusterinfo.Module(), autopilot.Module())}
+	storetest.Apply(t, f.db, 1, clusterinfo.TypeChange, &clusterinfo.Change{ID: "a", Format: 6})
+	f.outdated.Set([]string{"s3"})
+	plain, extended := &autopilot.Change{}, &autopilot.Change{Config: autopilot.Config{UpgradeVersionTag: "v"}}
+	if err := f.checkCommandSupported(t.Context(), autopilot.TypeChange, plain); err != nil {
+		t.Errorf("without the new field: %v", err)
+	}
+	if err := f.checkCommandSupported(t.Context(), autopilot.TypeChange, extended); !failure.Is(err, failure.Unsupported) {
+		t.Errorf("with the new field and an older server: got %v, want Unsupported", err)
+	}
+	storetest.Apply(t, f.db, 2, clusterinfo.TypeChange, &clusterinfo.Change{ID: "a", Format: f.db.NewestFormat()})
+	if err := f.checkCommandSupported(t.Context(), autopilot.TypeChange, extended); err != nil {
+		t.Errorf("with the new field after the upgrade: %v", err)
 	}
 }

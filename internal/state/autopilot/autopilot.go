@@ -42,8 +42,16 @@ func Module() store.Module {
 			}},
 			New: func() codec.Message { return new(Config) },
 		}},
-		Commands: []store.Command{store.NewCommand(TypeChange, "autopilot.change", applyChange)},
+		Commands: []store.Command{store.NewCommand(TypeChange, "autopilot.change", applyChange).WithFieldsFormat(7)},
 	}
+}
+
+// RequiredFormat implements store.Extended.
+func (c *Change) RequiredFormat() uint64 {
+	if c.Config.RedundancyZoneTag != "" || c.Config.DisableUpgradeMigration || c.Config.UpgradeVersionTag != "" {
+		return 7
+	}
+	return 0
 }
 
 // applyChange applies a Change. The result is a bool: whether the settings were stored.

@@ -20,6 +20,10 @@ type Config struct {
 	ServerStabilizationTime time.Duration `msg:"st"`
 	CreateIndex             uint64        `msg:"c"`
 	ModifyIndex             uint64        `msg:"m"`
+	// These settings have no effect. They are stored because clients compare them with what they wrote.
+	RedundancyZoneTag       string `msg:"rz,omitempty"`
+	DisableUpgradeMigration bool   `msg:"du,omitempty"`
+	UpgradeVersionTag       string `msg:"uv,omitempty"`
 }
 
 // Change is the body of the log entry that stores a Config.

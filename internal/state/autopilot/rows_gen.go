@@ -119,28 +119,64 @@ func (z *Change) Msgsize() (s int) {
 // MarshalMsg implements msgp.Marshaler
 func (z *Config) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
-	// map header, size 7
-	// string "cd"
-	o = append(o, 0x87, 0xa2, 0x63, 0x64)
-	o = msgp.AppendBool(o, z.CleanupDeadServers)
-	// string "lc"
-	o = append(o, 0xa2, 0x6c, 0x63)
-	o = msgp.AppendDuration(o, z.LastContactThreshold)
-	// string "tl"
-	o = append(o, 0xa2, 0x74, 0x6c)
-	o = msgp.AppendUint64(o, z.MaxTrailingLogs)
-	// string "mq"
-	o = append(o, 0xa2, 0x6d, 0x71)
-	o = msgp.AppendUint(o, z.MinQuorum)
-	// string "st"
-	o = append(o, 0xa2, 0x73, 0x74)
-	o = msgp.AppendDuration(o, z.ServerStabilizationTime)
-	// string "c"
-	o = append(o, 0xa1, 0x63)
-	o = msgp.AppendUint64(o, z.CreateIndex)
-	// string "m"
-	o = append(o, 0xa1, 0x6d)
-	o = msgp.AppendUint64(o, z.ModifyIndex)
+	// check for omitted fields
+	zb0001Len := uint32(10)
+	var zb0001Mask uint16 /* 10 bits */
+	_ = zb0001Mask
+	if z.RedundancyZoneTag == "" {
+		zb0001Len--
+		zb0001Mask |= 0x80
+	}
+	if z.DisableUpgradeMigration == false {
+		zb0001Len--
+		zb0001Mask |= 0x100
+	}
+	if z.UpgradeVersionTag == "" {
+		zb0001Len--
+		zb0001Mask |= 0x200
+	}
+	// variable map header, size zb0001Len
+	o = append(o, 0x80|uint8(zb0001Len))
+
+	// skip if no fields are to be emitted
+	if zb0001Len != 0 {
+		// string "cd"
+		o = append(o, 0xa2, 0x63, 0x64)
+		o = msgp.AppendBool(o, z.CleanupDeadServers)
+		// string "lc"
+		o = append(o, 0xa2, 0x6c, 0x63)
+		o = msgp.AppendDuration(o, z.LastContactThreshold)
+		// string "tl"
+		o = append(o, 0xa2, 0x74, 0x6c)
+		o = msgp.AppendUint64(o, z.MaxTrailingLogs)
+		// string "mq"
+		o = append(o, 0xa2, 0x6d, 0x71)
+		o = msgp.AppendUint(o, z.MinQuorum)
+		// string "st"
+		o = append(o, 0xa2, 0x73, 0x74)
+		o = msgp.AppendDuration(o, z.ServerStabilizationTime)
+		// string "c"
+		o = append(o, 0xa1, 0x63)
+		o = msgp.AppendUint64(o, z.CreateIndex)
+		// string "m"
+		o = append(o, 0xa1, 0x6d)
+		o = msgp.AppendUint64(o, z.ModifyIndex)
+		if (zb0001Mask & 0x80) == 0 { // if not omitted
+			// string "rz"
+			o = append(o, 0xa2, 0x72, 0x7a)
+			o = msgp.AppendString(o, z.RedundancyZoneTag)
+		}
+		if (zb0001Mask & 0x100) == 0 { // if not omitted
+			// string "du"
+			o = append(o, 0xa2, 0x64, 0x75)
+			o = msgp.AppendBool(o, z.DisableUpgradeMigration)
+		}
+		if (zb0001Mask & 0x200) == 0 { // if not omitted
+			// string "uv"
+			o = append(o, 0xa2, 0x75, 0x76)
+			o = msgp.AppendString(o, z.UpgradeVersionTag)
+		}
+	}
 	return
 }
 
@@ -204,6 +240,24 @@ func (z *Config) UnmarshalMsg(bts []byte) (o []byte, err error) {
 				err = msgp.WrapError(err, "ModifyIndex")
 				return
 			}
+		case "rz":
+			z.RedundancyZoneTag, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "RedundancyZoneTag")
+				return
+			}
+		case "du":
+			z.DisableUpgradeMigration, bts, err = msgp.ReadBoolBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "DisableUpgradeMigration")
+				return
+			}
+		case "uv":
+			z.UpgradeVersionTag, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "UpgradeVersionTag")
+				return
+			}
 		default:
 			bts, err = msgp.Skip(bts)
 			if err != nil {
@@ -218,6 +272,6 @@ func (z *Config) UnmarshalMsg(bts []byte) (o []byte, err error) {
 
 // Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
 func (z *Config) Msgsize() (s int) {
-	s = 1 + 3 + msgp.BoolSize + 3 + msgp.DurationSize + 3 + msgp.Uint64Size + 3 + msgp.UintSize + 3 + msgp.DurationSize + 2 + msgp.Uint64Size + 2 + msgp.Uint64Size
+	s = 1 + 3 + msgp.BoolSize + 3 + msgp.DurationSize + 3 + msgp.Uint64Size + 3 + msgp.UintSize + 3 + msgp.DurationSize + 2 + msgp.Uint64Size + 2 + msgp.Uint64Size + 3 + msgp.StringPrefixSize + len(z.RedundancyZoneTag) + 3 + msgp.BoolSize + 3 + msgp.StringPrefixSize + len(z.UpgradeVersionTag)
 	return
 }

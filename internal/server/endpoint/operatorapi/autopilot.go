@@ -44,8 +44,7 @@ func (d *duration) UnmarshalJSON(b []byte) error {
 	return err
 }
 
-// autopilotConfigJSON is autopilot.Config in the format of the public API. The last three settings belong to
-// features that ctl does not have.
+// autopilotConfigJSON is autopilot.Config in the format of the public API.
 type autopilotConfigJSON struct {
 	CleanupDeadServers      bool
 	LastContactThreshold    duration
@@ -66,35 +65,25 @@ func newAutopilotConfigJSON(c autopilot.Config) *autopilotConfigJSON {
 		MaxTrailingLogs:         c.MaxTrailingLogs,
 		MinQuorum:               c.MinQuorum,
 		ServerStabilizationTime: duration(c.ServerStabilizationTime),
+		RedundancyZoneTag:       c.RedundancyZoneTag,
+		DisableUpgradeMigration: c.DisableUpgradeMigration,
+		UpgradeVersionTag:       c.UpgradeVersionTag,
 		CreateIndex:             c.CreateIndex,
 		ModifyIndex:             c.ModifyIndex,
 	}
 }
 
-// toConfig returns the configuration to store, or an error if the settings are invalid.
-func (s *autopilotConfigJSON) toConfig() (autopilot.Config, error) {
-	for _, f := range []struct {
-		name string
-		set  bool
-	}{
-		{"RedundancyZoneTag", s.RedundancyZoneTag != ""},
-		{"DisableUpgradeMigration", s.DisableUpgradeMigration},
-		{"UpgradeVersionTag", s.UpgradeVersionTag != ""},
-	} {
-		if f.set {
-			return autopilot.Config{}, failure.Newf(failure.BadRequest, "%s is not supported; omit it from the request", f.name)
-		}
-	}
-	if s.LastContactThreshold < 0 || s.ServerStabilizationTime < 0 {
-		return autopilot.Config{}, failure.New(failure.BadRequest, "LastContactThreshold and ServerStabilizationTime must not be negative")
-	}
+func (s *autopilotConfigJSON) toConfig() autopilot.Config {
 	return autopilot.Config{
 		CleanupDeadServers:      s.CleanupDeadServers,
 		LastContactThreshold:    time.Duration(s.LastContactThreshold),
 		MaxTrailingLogs:         s.MaxTrailingLogs,
 		MinQuorum:               s.MinQuorum,
 		ServerStabilizationTime: time.Duration(s.ServerStabilizationTime),
-	}, nil
+		RedundancyZoneTag:       s.RedundancyZoneTag,
+		DisableUpgradeMigration: s.DisableUpgradeMigration,
+		UpgradeVersionTag:       s.UpgradeVersionTag,
+	}
 }
 
 func (a *operatorAPI) handleGetAutopilotConfig(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
@@ -123,12 +112,9 @@ func (a *operatorAPI) handleSetAutopilotConfig(ctx context.Context, r *httpapi.R
 	if err := r.DecodeBody(body, false); err != nil {
 		return nil, err
 	}
-	config, err := body.toConfig()
-	if err != nil {
-		return nil, err
-	}
-	change := &autopilot.Change{Config: config}
+	change := &autopilot.Change{Config: body.toConfig()}
 	if r.Has("cas") {
+		var err error
 		change.CAS = true
 		if change.Index, err = strconv.ParseUint(r.Query.Get("cas"), 10, 64); err != nil {
 			return nil, failure.Newf(failure.BadRequest, "Error parsing cas value: %w", err)

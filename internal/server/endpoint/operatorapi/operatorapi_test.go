@@ -182,8 +182,8 @@ func TestRoutes(t *testing.T) {
 		{"set an unknown field", "PUT", settings, `{"Foo":1}`, 400, `Request decode failed: json: unknown field "Foo"`, ""},
 		{"set without a body", "PUT", settings, "", 400, "Request decode failed: EOF", ""},
 		{"set a bad duration", "PUT", settings, `{"LastContactThreshold":"soon"}`, 400, `Request decode failed: time: invalid duration "soon"`, ""},
-		{"set a negative duration", "PUT", settings, `{"LastContactThreshold":"-1s"}`, 400, "LastContactThreshold and ServerStabilizationTime must not be negative", ""},
-		{"set an unsupported field", "PUT", settings, `{"UpgradeVersionTag":"x"}`, 400, "UpgradeVersionTag is not supported; omit it from the request", ""},
+		{"set a negative duration", "PUT", settings, `{"LastContactThreshold":"-1s"}`, 200, "true", ""},
+		{"set a field without effect", "PUT", settings, `{"UpgradeVersionTag":"x"}`, 200, "true", ""},
 
 		{"health", "GET", "/v1/operator/autopilot/health", "", 200, healthBody, ""},
 		{"state", "GET", "/v1/operator/autopilot/state", "", 200, stateBody, ""},
@@ -210,9 +210,10 @@ func TestRoutes(t *testing.T) {
 func TestMissingSettingsTakeTheirDefaults(t *testing.T) {
 	const settings = "/v1/operator/autopilot/configuration"
 	f := newFixture(t)
-	f.do(t, "PUT", settings, `{"cleanupdeadservers":false,"MaxTrailingLogs":9,"LastContactThreshold":1000000,"ServerStabilizationTime":"1m","MinQuorum":3}`)
+	f.do(t, "PUT", settings, `{"cleanupdeadservers":false,"MaxTrailingLogs":9,"LastContactThreshold":1000000,"ServerStabilizationTime":"1m","MinQuorum":3,`+
+		`"RedundancyZoneTag":"z","DisableUpgradeMigration":true,"UpgradeVersionTag":"v"}`)
 	want := `{"CleanupDeadServers":false,"LastContactThreshold":"1ms","MaxTrailingLogs":9,"MinQuorum":3,"ServerStabilizationTime":"1m0s",` +
-		`"RedundancyZoneTag":"","DisableUpgradeMigration":false,"UpgradeVersionTag":"","CreateIndex":21,"ModifyIndex":21}`
+		`"RedundancyZoneTag":"z","DisableUpgradeMigration":true,"UpgradeVersionTag":"v","CreateIndex":21,"ModifyIndex":21}`
 	if got := f.do(t, "GET", settings, "").Body.String(); got != want {
 		t.Errorf("after setting all: got %s, want %s", got, want)
 	}
