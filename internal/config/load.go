@@ -32,6 +32,7 @@ server = true
 bind_addr = "127.0.0.1"
 enable_debug = true
 disable_keyring_file = true
+ports { grpc = 8502 grpc_tls = 8503 }
 ui_config { enabled = true }
 gossip_lan { gossip_interval = "100ms" probe_interval = "100ms" probe_timeout = "100ms" }
 gossip_wan { gossip_interval = "100ms" probe_interval = "100ms" probe_timeout = "100ms" }

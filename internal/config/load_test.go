@@ -104,6 +104,12 @@ func TestMerge(t *testing.T) {
 		{name: "log level in any case", texts: []string{`{"log_level":"err"}`}, check: func(c *Config) any { return c.LogLevel }, want: "ERROR"},
 		{name: "raft multiplier is 1", check: func(c *Config) any { return c.Performance.RaftMultiplier }, want: 1},
 		{name: "limits", check: func(c *Config) any { return []int{c.Limits.HTTPMaxConnsPerClient, c.Limits.KVMaxValueSize} }, want: []int{200, 524288}},
+		{
+			name:  "-dev opens the gRPC ports",
+			in:    Input{Dev: true},
+			check: func(c *Config) any { return []int{c.Ports.GRPC, c.Ports.GRPCTLS} },
+			want:  []int{8502, 8503},
+		},
 		{name: "-dev", in: Input{Dev: true}, check: func(c *Config) any {
 			return []any{c.DevMode, c.Server, c.BindAddr, c.UI.Enabled, c.EnableDebug, c.LogLevel, c.Performance.RaftMultiplier, c.GossipLAN.ProbeInterval}
 		}, want: []any{true, true, "127.0.0.1", true, true, "INFO", 1, 100 * time.Millisecond}},

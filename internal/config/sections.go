@@ -14,10 +14,11 @@ type Ports struct {
 	HTTP int `key:"http" default:"8500" flag:"http-port" debug:"HTTPPort"`
 	// HTTPS API port.
 	HTTPS int `key:"https" default:"-1" flag:"https-port" debug:"HTTPSPort"`
-	// Plaintext gRPC port that serves xDS to Envoy proxies. Typically 8502.
+	// Plaintext gRPC port that serves xDS to Envoy proxies. Typically 8502, which is the default with -dev.
 	GRPC int `key:"grpc" default:"-1" flag:"grpc-port" debug:"GRPCPort"`
-	// gRPC TLS port that servers use for cluster peering. Typically 8503. To generate peering tokens, set this port on
-	// all servers. If the agent has a certificate (tls.grpc), this port also serves xDS.
+	// gRPC TLS port that servers use for cluster peering. Typically 8503, which is the default with -dev. To generate
+	// peering tokens, set this port on all servers. If the agent has a certificate (tls.grpc), this port also serves
+	// xDS.
 	GRPCTLS int `key:"grpc_tls" default:"-1" flag:"grpc-tls-port" debug:"GRPCTLSPort"`
 	// LAN gossip port (UDP and TCP). Cannot be disabled.
 	SerfLAN int `key:"serf_lan" default:"8301" flag:"serf-lan-port" debug:"SerfPortLAN"`
