@@ -63,14 +63,10 @@ func (v validator) validateAndFixCAConfig() {
 	if s.CSRMaxConcurrent < 0 {
 		v.warnAndUseDefault(keyPrefix+"csr_max_concurrent", "must be 0 (no limit) or greater, got %d", s.CSRMaxConcurrent)
 	}
-	if (strings.TrimSpace(s.RootCert) == "") != (strings.TrimSpace(s.PrivateKey) == "") {
-		key, missing := keyPrefix+"root_cert", "private_key"
-		if s.RootCert == "" {
-			key, missing = keyPrefix+"private_key", "root_cert"
-		}
-		v.addProblem([]string{key}, "set both root_cert and private_key, or neither", "%s is missing", missing)
-	} else if strings.TrimSpace(s.RootCert) != "" {
+	if strings.TrimSpace(s.PrivateKey) != "" {
 		v.warnUnusableRootCert(s)
+	} else if strings.TrimSpace(s.RootCert) != "" {
+		v.addProblem([]string{keyPrefix + "root_cert"}, "set private_key, or remove root_cert", "private_key is missing")
 	}
 }
 
@@ -80,6 +76,9 @@ func (v validator) warnUnusableRootCert(s *CAConfig) {
 	const consequence = "; a new cluster cannot initialize its CA until this is fixed"
 	if _, err := certgen.ParseKey([]byte(s.PrivateKey)); err != nil {
 		v.addWarning("connect.ca_config.private_key", "%s"+consequence, err.Error())
+		return
+	}
+	if strings.TrimSpace(s.RootCert) == "" {
 		return
 	}
 	a, err := certgen.LoadCA("root_cert", []byte(s.RootCert), "private_key", []byte(s.PrivateKey))

@@ -397,7 +397,7 @@ type CAConfig struct {
 	CSRMaxConcurrent int `key:"csr_max_concurrent" default:"0" debug:"ConnectCAConfig.CSRMaxConcurrent"`
 	// PEM-encoded initial root certificate. If unset, the cluster generates one.
 	RootCert string `key:"root_cert" debug:"ConnectCAConfig.RootCert"`
-	// PEM-encoded private key for root_cert.
+	// PEM-encoded private key for the initial root. If root_cert is unset, the cluster creates the certificate.
 	PrivateKey string `key:"private_key" secret:"yes" debug:"ConnectCAConfig.PrivateKey"`
 }
 

@@ -200,12 +200,10 @@ func ImportRoot(certText, keyText, domain string, now time.Time) (*ca.Root, erro
 	if err != nil {
 		return nil, failure.Newf(failure.Invalid, "RootCert: %w", err)
 	}
-	key, err := ParseKey(keyText)
-	if err != nil {
+	if _, err := ParseKey(keyText); err != nil {
 		return nil, failure.Newf(failure.Invalid, "PrivateKey: %w", err)
 	}
-	public, ok := cert.PublicKey.(interface{ Equal(crypto.PublicKey) bool })
-	if ok && !public.Equal(key.Public()) {
+	if !IsKeyOf(keyText, certText) {
 		err = failure.New(failure.Invalid, "certificate does not match PrivateKey")
 	} else if err = validateRootCert(cert, domain); err == nil {
 		err = CheckValidity(cert, now)
@@ -214,6 +212,18 @@ func ImportRoot(certText, keyText, domain string, now time.Time) (*ca.Root, erro
 		return nil, failure.Newf(failure.Invalid, "RootCert: %w", err)
 	}
 	return rootFromCertificate(cert), nil
+}
+
+// IsKeyOf reports whether keyText is the private key of the certificate. Both are in PEM format; the result is false if
+// either is malformed.
+func IsKeyOf(keyText, certText string) bool {
+	key, keyErr := ParseKey(keyText)
+	cert, certErr := ParseCertificate(certText)
+	if keyErr != nil || certErr != nil {
+		return false
+	}
+	public, ok := cert.PublicKey.(interface{ Equal(crypto.PublicKey) bool })
+	return ok && public.Equal(key.Public())
 }
 
 // ParseRoot validates a root from another datacenter in the trust domain, and returns its row. It must be a CA that is

@@ -39,11 +39,11 @@ func Module() store.Module {
 			{Schema: newTableSchema(tableSerial, singletonKeyOf[Counter]), New: func() codec.Message { return new(Counter) }},
 		},
 		Commands: []store.Command{
-			store.NewCommand(TypeInstallRoot, "ca.install", applyInstallRoot),
-			store.NewCommand(TypeChange, "ca.change", applySettingsChange),
+			store.NewCommand(TypeInstallRoot, "ca.install", applyInstallRoot).WithFieldsFormat(7),
+			store.NewCommand(TypeChange, "ca.change", applySettingsChange).WithFieldsFormat(7),
 			store.NewCommand(TypeAllocateSerial, "ca.take", applyAllocateSerial),
 			store.NewCommand(TypePrune, "ca.prune", applyPruneRoots),
-			store.NewCommand(TypeAdoptRoots, "ca.adopt", applyAdoptRoots).WithFormat(3),
+			store.NewCommand(TypeAdoptRoots, "ca.adopt", applyAdoptRoots).WithFormat(3).WithFieldsFormat(7),
 		},
 		// Certificates that were signed after the backup are still in use. Each serial number took a log entry, so the
 		// index is above all of them.

@@ -1,7 +1,7 @@
 package ca_test
 
 import (
-	"maps"
+	"encoding/json"
 	"strings"
 	"testing"
 	"time"
@@ -233,10 +233,11 @@ func TestParseConfig(t *testing.T) {
 		{name: "a duration of no type", fields: map[string]any{"LeafCertTTL": true}, err: "LeafCertTTL: must be a duration"},
 		{name: "no key type", fields: map[string]any{"PrivateKeyType": "dsa"}, err: "'ec' or 'rsa'"},
 		{name: "no key size", fields: map[string]any{"PrivateKeyBits": 255}, err: "EC private key bits"},
-		{name: "half a bit", fields: map[string]any{"PrivateKeyBits": 256.5}, err: "must be an integer"},
-		{name: "a negative rate", fields: map[string]any{"CSRMaxPerSecond": -1}, err: "CSRMaxPerSecond must be positive, or 0"},
-		{name: "a misspelt name", fields: map[string]any{"LeafTTL": "72h"}, err: "LeafTTL: unknown field; valid fields are"},
-		{name: "a key alone", fields: map[string]any{"PrivateKey": "s3cret"}, err: "requires the matching RootCert"},
+		{name: "a huge key size", fields: map[string]any{"PrivateKeyBits": 1e30}, err: "PrivateKeyBits: is out of range"},
+		{name: "a negative rate is no limit", fields: map[string]any{"CSRMaxPerSecond": -1}, want: func(s *ca.Settings) { s.RequestsPerSecond, s.Chosen = 0, ca.ChosenRequestsPerSecond }},
+		{name: "a rate that is not a number", fields: map[string]any{"CSRMaxPerSecond": "NaN"}, err: "CSRMaxPerSecond must be"},
+		{name: "an unknown field", fields: map[string]any{"LeafTTL": "2h"}, want: func(*ca.Settings) {}},
+		{name: "null", fields: map[string]any{"LeafCertTTL": nil, "PrivateKey": nil}, want: func(*ca.Settings) {}},
 		{name: "a key that is no text", fields: map[string]any{"PrivateKey": []any{"s3cret"}}, err: "PrivateKey: must be a string, not a list"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
@@ -249,7 +250,8 @@ func TestParseConfig(t *testing.T) {
 			case c.err != "":
 				return
 			}
-			if want := newSettings(c.want); got.Settings != want {
+			want := newSettings(c.want)
+			if want.Written = got.Settings.Written; got.Settings != want {
 				t.Errorf("got %+v, want %+v", got.Settings, want)
 			}
 			back, err := ca.ParseConfig(got.Settings.Config())
@@ -260,26 +262,37 @@ func TestParseConfig(t *testing.T) {
 	}
 }
 
-func TestShownSettings(t *testing.T) {
-	ttls := map[string]any{"LeafCertTTL": "72h", "IntermediateCertTTL": "8760h", "RootCertTTL": "87600h"}
+func TestConfigReturnsWhatWasWritten(t *testing.T) {
 	for _, c := range []struct {
-		name string
-		set  map[string]any // besides the validity periods
+		written, want string // want is "" if it equals written
+		format        uint64
 	}{
-		{"nothing was set", nil},
-		{"defaults were set", map[string]any{"PrivateKeyType": "ec", "PrivateKeyBits": 256, "CSRMaxPerSecond": 50.0, "CSRMaxConcurrent": 0}},
+		{written: `{}`, format: 7},
+		{written: `{"IntermediateCertTTL":"8760h","LeafCertTTL":"24h"}`, format: 7},
+		{written: `{"CSRMaxConcurrent":"3","leaf_cert_ttl":"1440m","unknown":[1]}`, format: 7},
+		{written: `{"LeafCertTTL":7200000000000,"PrivateKey":""}`, format: 7},
+		{written: `{"LeafCertTTL":"2h","private_key":"secret"}`, want: `{"LeafCertTTL":"2h"}`, format: 7},
+		{written: `{"PrivatKey":{"a":"-----BEGIN EC PRIVATE KEY-----"}}`, want: `{}`, format: 7},
+		// What an older server returns can be written back during a rolling upgrade.
+		{written: `{"IntermediateCertTTL":"8760h","LeafCertTTL":"72h","PrivateKeyBits":384,"RootCertTTL":"87600h"}`},
 	} {
-		t.Run(c.name, func(t *testing.T) {
-			parsed, err := ca.ParseConfig(c.set)
-			if err != nil {
-				t.Fatal(err)
-			}
-			want := maps.Clone(ttls)
-			maps.Copy(want, c.set)
-			if got := parsed.Settings.Config(); !maps.Equal(got, want) {
-				t.Errorf("after %v got %v, want %v", c.set, got, want)
-			}
-		})
+		var fields map[string]any
+		if err := json.Unmarshal([]byte(c.written), &fields); err != nil {
+			t.Fatal(err)
+		}
+		parsed, err := ca.ParseConfig(fields)
+		if err != nil {
+			t.Fatalf("%s: %v", c.written, err)
+		}
+		if c.want == "" {
+			c.want = c.written
+		}
+		if got, _ := json.Marshal(parsed.Settings.Config()); string(got) != c.want {
+			t.Errorf("%s: got %s, want %s", c.written, got, c.want)
+		}
+		if got := (&ca.Change{Settings: parsed.Settings}).RequiredFormat(); got != c.format {
+			t.Errorf("%s: requires log format %d, want %d", c.written, got, c.format)
+		}
 	}
 }
 

@@ -61,6 +61,8 @@ type Settings struct {
 	// State is the state of the provider, as a JSON object of strings; "" if empty. The built-in
 	// provider does not use it.
 	State string `msg:"st,omitempty"`
+	// Written is the JSON object from which the settings were parsed, without secrets; "" if Config can derive it.
+	Written string `msg:"w,omitempty"`
 }
 
 // Config is the singleton row with the CA's cluster ID and settings.

@@ -932,8 +932,8 @@ func (z *Root) Msgsize() (s int) {
 func (z *Settings) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
 	// check for omitted fields
-	zb0001Len := uint32(11)
-	var zb0001Mask uint16 /* 11 bits */
+	zb0001Len := uint32(12)
+	var zb0001Mask uint16 /* 12 bits */
 	_ = zb0001Mask
 	if z.RootCert == "" {
 		zb0001Len--
@@ -950,6 +950,10 @@ func (z *Settings) MarshalMsg(b []byte) (o []byte, err error) {
 	if z.State == "" {
 		zb0001Len--
 		zb0001Mask |= 0x400
+	}
+	if z.Written == "" {
+		zb0001Len--
+		zb0001Mask |= 0x800
 	}
 	// variable map header, size zb0001Len
 	o = append(o, 0x80|uint8(zb0001Len))
@@ -996,6 +1000,11 @@ func (z *Settings) MarshalMsg(b []byte) (o []byte, err error) {
 			// string "st"
 			o = append(o, 0xa2, 0x73, 0x74)
 			o = msgp.AppendString(o, z.State)
+		}
+		if (zb0001Mask & 0x800) == 0 { // if not omitted
+			// string "w"
+			o = append(o, 0xa1, 0x77)
+			o = msgp.AppendString(o, z.Written)
 		}
 	}
 	return
@@ -1085,6 +1094,12 @@ func (z *Settings) UnmarshalMsg(bts []byte) (o []byte, err error) {
 				err = msgp.WrapError(err, "State")
 				return
 			}
+		case "w":
+			z.Written, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Written")
+				return
+			}
 		default:
 			bts, err = msgp.Skip(bts)
 			if err != nil {
@@ -1099,6 +1114,6 @@ func (z *Settings) UnmarshalMsg(bts []byte) (o []byte, err error) {
 
 // Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
 func (z *Settings) Msgsize() (s int) {
-	s = 1 + 3 + msgp.DurationSize + 3 + msgp.DurationSize + 3 + msgp.DurationSize + 3 + msgp.StringPrefixSize + len(z.KeyType) + 3 + msgp.IntSize + 3 + msgp.Float64Size + 3 + msgp.IntSize + 2 + msgp.StringPrefixSize + len(z.RootCert) + 2 + msgp.BoolSize + 3 + msgp.Uint8Size + 3 + msgp.StringPrefixSize + len(z.State)
+	s = 1 + 3 + msgp.DurationSize + 3 + msgp.DurationSize + 3 + msgp.DurationSize + 3 + msgp.StringPrefixSize + len(z.KeyType) + 3 + msgp.IntSize + 3 + msgp.Float64Size + 3 + msgp.IntSize + 2 + msgp.StringPrefixSize + len(z.RootCert) + 2 + msgp.BoolSize + 3 + msgp.Uint8Size + 3 + msgp.StringPrefixSize + len(z.State) + 2 + msgp.StringPrefixSize + len(z.Written)
 	return
 }

@@ -1,8 +1,11 @@
 package ca
 
 import (
+	"bytes"
+	"cmp"
 	"encoding/json"
 	"fmt"
+	"maps"
 	"math"
 	"slices"
 	"strconv"
@@ -86,23 +89,27 @@ func (s Settings) Validate() error {
 // ParsedConfig is the CA configuration supplied by an operator.
 type ParsedConfig struct {
 	Settings Settings
-	// PrivateKey is the key of Settings.RootCert in PEM format; "" keeps the existing one. It is a
-	// secret.
+	// PrivateKey is the root's key in PEM format; "" keeps the existing one. Without Settings.RootCert, the CA creates
+	// a certificate for it. It is a secret.
 	PrivateKey string
 	// ClusterID becomes the first part of a new cluster's trust domain; "" creates a random UUID.
 	// It is ignored if the cluster already has a root.
 	ClusterID string
+	// Unknown lists the fields that have no effect, in sorted order.
+	Unknown []string
 }
 
 // ParseConfig parses an operator's settings: an object with fields named LeafCertTTL, leaf_cert_ttl and so on. Missing
-// fields take their defaults. Durations are strings ("72h") or nanoseconds; numbers may be strings. Unknown fields are
-// rejected, because a misspelled setting would silently have no effect. It fails with Invalid; the error never contains
-// a secret.
+// and null fields take their defaults. Durations are strings ("72h") or nanoseconds; numbers may be strings. It fails
+// with Invalid; the error never contains a secret.
 func ParseConfig(fields map[string]any) (ParsedConfig, error) {
 	g := ParsedConfig{Settings: DefaultSettings()}
 	s := &g.Settings
-	for _, name := range sortedKeys(fields) {
+	for _, name := range slices.Sorted(maps.Keys(fields)) {
 		v := fields[name]
+		if v == nil {
+			continue
+		}
 		var err error
 		switch normalizeFieldName(name) {
 		case "leafcertttl":
@@ -120,9 +127,11 @@ func ParseConfig(fields map[string]any) (ParsedConfig, error) {
 		case "csrmaxpersecond":
 			s.Chosen |= ChosenRequestsPerSecond
 			s.RequestsPerSecond, err = asNumber(v)
+			s.RequestsPerSecond = max(s.RequestsPerSecond, 0)
 		case "csrmaxconcurrent":
 			s.Chosen |= ChosenRequestsAtOnce
 			s.RequestsAtOnce, err = asInt(v)
+			s.RequestsAtOnce = max(s.RequestsAtOnce, 0)
 		case "rootcert":
 			s.RootCert, err = asString(v)
 		case "privatekey":
@@ -132,7 +141,7 @@ func ParseConfig(fields map[string]any) (ParsedConfig, error) {
 		case "rotationperiod", "clusterid":
 			// The first is an obsolete field, the second is returned by a cluster without a root.
 		default:
-			err = failure.New(failure.Invalid, "unknown field; valid fields are LeafCertTTL, IntermediateCertTTL, RootCertTTL, PrivateKeyType, PrivateKeyBits, CSRMaxPerSecond, CSRMaxConcurrent, PrivateKey and RootCert")
+			g.Unknown = append(g.Unknown, name)
 		}
 		if err != nil {
 			return ParsedConfig{}, failure.Newf(failure.Invalid, "%s: %w", name, err)
@@ -143,30 +152,58 @@ func ParseConfig(fields map[string]any) (ParsedConfig, error) {
 	}
 	s.RootCert = strings.TrimSpace(s.RootCert)
 	g.PrivateKey = strings.TrimSpace(g.PrivateKey)
-	if g.PrivateKey != "" && s.RootCert == "" {
-		return ParsedConfig{}, failure.New(failure.Invalid, "PrivateKey requires the matching RootCert")
-	}
 	if s.IntermediateTTL < 3*s.LeafTTL && !hasField(fields, "intermediatecertttl") {
 		s.IntermediateTTL = 3 * s.LeafTTL
 	}
 	if s.RootTTL < s.IntermediateTTL && !hasField(fields, "rootcertttl") {
 		s.RootTTL = s.IntermediateTTL
 	}
-	return g, s.Validate()
+	if err := s.Validate(); err != nil {
+		return ParsedConfig{}, err
+	}
+	return g, s.recordWritten(fields)
 }
 
-func sortedKeys(m map[string]any) []string {
-	names := make([]string, 0, len(m))
-	for n := range m {
-		names = append(names, n)
+// recordWritten sets Written to fields without secrets, unless Config returns the same without it.
+func (s *Settings) recordWritten(fields map[string]any) error {
+	public := maps.Clone(fields)
+	maps.DeleteFunc(public, func(name string, v any) bool {
+		if v == nil || v == "" {
+			return false
+		}
+		// The second condition finds a key under a misspelled name.
+		return normalizeFieldName(name) == "privatekey" || strings.Contains(fmt.Sprint(v), "PRIVATE KEY")
+	})
+	written, err := json.Marshal(public)
+	if err != nil {
+		return failure.Newf(failure.Invalid, "encode the CA configuration: %w", err)
 	}
-	slices.Sort(names)
-	return names
+	if derived, err := json.Marshal(s.Config()); err != nil || !bytes.Equal(written, derived) {
+		s.Written = string(written)
+	}
+	return nil
 }
+
+// requiredFormat returns the oldest log format that has all the fields that are set.
+func (s Settings) requiredFormat() uint64 {
+	if s.Written != "" {
+		return 7
+	}
+	return 0
+}
+
+// RequiredFormat implements store.Extended.
+func (c *InstallRoot) RequiredFormat() uint64 { return c.Settings.requiredFormat() }
+
+// RequiredFormat implements store.Extended.
+func (c *Change) RequiredFormat() uint64 { return c.Settings.requiredFormat() }
+
+// RequiredFormat implements store.Extended.
+func (c *AdoptRoots) RequiredFormat() uint64 { return c.Settings.requiredFormat() }
 
 func hasField(m map[string]any, normalizedName string) bool {
-	for n := range m {
-		if normalizeFieldName(n) == normalizedName {
+	for n, v := range m {
+		if v != nil && normalizeFieldName(n) == normalizedName {
 			return true
 		}
 	}
@@ -196,7 +233,7 @@ func asNumber(v any) (float64, error) {
 	case json.Number:
 		return n.Float64()
 	case string:
-		f, err := strconv.ParseFloat(n, 64)
+		f, err := strconv.ParseFloat(cmp.Or(n, "0"), 64)
 		if err != nil {
 			return 0, failure.New(failure.Invalid, "must be a number")
 		}
@@ -210,8 +247,8 @@ func asInt(v any) (int, error) {
 	if err != nil {
 		return 0, err
 	}
-	if f != math.Trunc(f) || math.Abs(f) > 1<<31 {
-		return 0, failure.New(failure.Invalid, "must be an integer")
+	if math.IsNaN(f) || math.Abs(f) > math.MaxInt32 {
+		return 0, failure.New(failure.Invalid, "is out of range")
 	}
 	return int(f), nil
 }
@@ -248,11 +285,15 @@ func describeType(v any) string {
 	return "a number"
 }
 
-// Config returns the settings in the format that ParseConfig reads, with the public names and
-// without secrets. Besides the validity periods it contains only settings that an operator has set,
-// because clients compare the result with their own input, and settings that differ from their
-// default, because clients send the result back.
+// Config returns the settings in the format that ParseConfig reads, without secrets. Clients compare the result with
+// their own input, so settings from the API are returned as they were written. Settings from a configuration file are
+// returned as the validity periods and those that were set or differ from their default.
 func (s Settings) Config() map[string]any {
+	if s.Written != "" {
+		var written map[string]any
+		_ = json.Unmarshal([]byte(s.Written), &written) // cannot fail: recordWritten encoded it
+		return written
+	}
 	c := map[string]any{
 		"LeafCertTTL": formatDuration(s.LeafTTL), "IntermediateCertTTL": formatDuration(s.IntermediateTTL), "RootCertTTL": formatDuration(s.RootTTL),
 	}

@@ -29,6 +29,7 @@ package caapi
 import (
 	"cmp"
 	"context"
+	"fmt"
 	"maps"
 	"net/http"
 	"strconv"
@@ -259,6 +260,9 @@ func (a *caAPI) handleUpdateConfiguration(ctx context.Context, r *httpapi.Reques
 	}
 	if len(body.State) > 0 && !maps.Equal(body.State, caConfig.Settings.ProviderState()) {
 		return nil, failure.New(failure.BadRequest, "State cannot be changed: this provider does not store state")
+	}
+	if len(caConfig.Unknown) > 0 {
+		a.Logger.Warn("ignoring unknown fields in the CA configuration", "fields", fmt.Sprintf("%.64q", caConfig.Unknown))
 	}
 	caConfig.Settings.ForceWithoutCrossSigning = body.ForceWithoutCrossSigning || body.Snake
 	return &httpapi.Response{}, a.updateConfigAndMaybeRotate(ctx, caConfig, body.Rotate)

@@ -11,6 +11,7 @@ import (
 	"log/slog"
 	"net/http"
 	"net/http/httptest"
+	"strconv"
 	"strings"
 	"sync"
 	"testing"
@@ -317,7 +318,7 @@ func TestConfiguration(t *testing.T) {
 		{"no JSON", `x`, 400, "Request decode failed"},
 		{"an unknown member", `{"Provider":"consul","Confg":{}}`, 400, `Request decode failed: json: unknown field "Confg"`},
 		{"no body", ``, 400, "Request decode failed"},
-		{"a misspelt setting", `{"Provider":"consul","Config":{"LeafTTL":"72h"}}`, 500, "LeafTTL: unknown"},
+		{"a malformed key", `{"Provider":"consul","Config":{"PrivateKey":"x"}}`, 500, "PrivateKey: the private key is not in PEM format"},
 		{"a state that is none", `{"Provider":"consul","Config":{"test_state":{"a":1}}}`, 500, "test_state: a: must be a string, not a number"},
 		{"a root without a key", `{"Provider":"consul","Config":{"RootCert":"x"}}`, 500, "RootCert requires PrivateKey"},
 		{"a root that is none", `{"Provider":"consul","Config":{"RootCert":"x","PrivateKey":"y"}}`, 500, "RootCert: no PEM block"},
@@ -421,6 +422,39 @@ func TestRotationWithoutCrossSigning(t *testing.T) {
 	}
 	if err := verifyLeaf(t, s.mustSign(s.serviceID("web")), before); err == nil {
 		t.Error("who trusts the old root alone takes the new one")
+	}
+}
+
+func TestOperatorProvidedKey(t *testing.T) {
+	s := startServer(t, nil)
+	first := s.listRoots().Roots[0]
+	_, key, err := signer.NewKey(ca.KeyEC, 384)
+	if err != nil {
+		t.Fatal(err)
+	}
+	body := `{"Provider":"consul","Config":{"LeafCertTTL":"5h","PrivateKey":` + strconv.Quote(key) + `}`
+	s.putConfiguration(body + `}`)
+	root := s.listRoots().Roots[0]
+	if !root.Active || !signer.IsKeyOf(key, root.RootCert) {
+		t.Fatalf("the active root does not have the key: %+v", root)
+	}
+	for _, trusted := range []string{first.RootCert, root.RootCert} {
+		if err := verifyLeaf(t, s.mustSign(s.serviceID("web")), trusted); err != nil {
+			t.Error(err)
+		}
+	}
+	shown := s.doRequest("GET", "/v1/connect/ca/configuration", "", "").Body.String()
+	if !strings.Contains(shown, `"Config":{"LeafCertTTL":"5h"},`) {
+		t.Errorf("got %s, want the configuration without the key", shown)
+	}
+	for _, again := range []string{body + `}`, shown} {
+		if s.putConfiguration(again); s.listRoots().ActiveRootID != root.ID {
+			t.Fatalf("%s rotated the root again", again)
+		}
+	}
+	w := s.doRequest("PUT", "/v1/connect/ca/configuration", body+`,"Rotate":true}`, "")
+	if w.Code != 500 || !strings.Contains(w.Body.String(), "Rotate cannot be used") {
+		t.Errorf("rotating to the same key: got %d %s", w.Code, w.Body)
 	}
 }
 

@@ -2,6 +2,7 @@ package caapi
 
 import (
 	"context"
+	"crypto"
 	"crypto/rand"
 	"fmt"
 	"strings"
@@ -143,16 +144,28 @@ func (a *caAPI) generateOrImportRoot(ctx context.Context, clusterID string, caCo
 		root, err := signer.ImportRoot(s.RootCert, caConfig.PrivateKey, spiffe.TrustDomainFor(clusterID), now)
 		return root, caConfig.PrivateKey, err
 	}
-	serial, err := a.allocateSerial(ctx, "")
+	key, text, err := generateOrParseKey(caConfig)
 	if err != nil {
 		return nil, "", err
 	}
-	key, text, err := signer.NewKey(s.KeyType, s.KeyBits)
+	serial, err := a.allocateSerial(ctx, "")
 	if err != nil {
 		return nil, "", err
 	}
 	root, err := signer.NewRoot(clusterID, key, serial.Serial, now, s.RootTTL)
 	return root, text, err
+}
+
+// generateOrParseKey returns the operator-provided private key, or a new one, and its PEM form.
+func generateOrParseKey(caConfig ca.ParsedConfig) (crypto.Signer, string, error) {
+	if caConfig.PrivateKey == "" {
+		return signer.NewKey(caConfig.Settings.KeyType, caConfig.Settings.KeyBits)
+	}
+	key, err := signer.ParseKey(caConfig.PrivateKey)
+	if err != nil {
+		return nil, "", failure.Newf(failure.Invalid, "PrivateKey: %w", err)
+	}
+	return key, caConfig.PrivateKey, nil
 }
 
 // updateConfigAndMaybeRotate stores settings. It creates a new root if the settings require it or forceRotation is
@@ -174,10 +187,20 @@ func (a *caAPI) updateConfigAndMaybeRotate(ctx context.Context, caConfig ca.Pars
 	}
 	s := caConfig.Settings
 	if a.IsSecondary() {
+		if s.RootCert != "" || caConfig.PrivateKey != "" {
+			return failure.Newf(failure.Invalid, "RootCert and PrivateKey can only be set in the primary datacenter %s", a.Primary)
+		}
 		return a.updateSecondaryConfiguration(ctx, caState, old, s, forceRotation)
 	}
+	rotate := ca.NeedsRotation(caState.Settings, s)
+	if s.RootCert == "" && caConfig.PrivateKey != "" {
+		// The key alone determines the root, so that writing the same configuration again changes nothing.
+		if rotate = !signer.IsKeyOf(caConfig.PrivateKey, old.Cert); forceRotation && !rotate {
+			return failure.New(failure.Invalid, "Rotate cannot be used with the active PrivateKey; specify a different PrivateKey or omit it")
+		}
+	}
 	switch {
-	case !forceRotation && !ca.NeedsRotation(caState.Settings, s):
+	case !forceRotation && !rotate:
 		_, err := a.Applier.Apply(ctx, ca.TypeChange, &ca.Change{Settings: s, Root: old.ID})
 		return err
 	case s.RootCert != "" && s.RootCert == caState.Settings.RootCert:

@@ -86,8 +86,8 @@ const failureGrace = 15 * time.Second
 // keepSyncedWithPrimary is the leader task in a secondary datacenter. It keeps the roots in sync with the primary's and
 // renews the intermediate certificate.
 func (a *caAPI) keepSyncedWithPrimary(ctx context.Context) error {
-	if a.Initial.Settings.RootCert != "" {
-		a.Logger.Warn("ignoring connect.ca_config.root_cert, which applies only in the primary datacenter", "primary", a.Primary)
+	if a.Initial.PrivateKey != "" || a.Initial.Settings.RootCert != "" {
+		a.Logger.Warn("ignoring connect.ca_config.root_cert and private_key, which apply only in the primary datacenter", "primary", a.Primary)
 	}
 	syncOnce := func(ctx context.Context, index uint64) (struct{}, uint64, error) {
 		list, newIndex, err := a.fetchPrimaryRoots(ctx, index)
@@ -208,7 +208,9 @@ func (a *caAPI) diffWithPrimary(list *rootList) (c *rootSync, same bool, err err
 	if caState != nil {
 		c.Settings, same = caState.Settings, caState.ClusterID == c.ClusterID
 	}
-	c.Settings.RootCert = ""
+	if c.Settings.RootCert != "" { // left from the time when this datacenter was the primary
+		c.Settings.RootCert, c.Settings.Written = "", ""
+	}
 	if len(c.localRoots) > 0 && c.localRoots[0].Active {
 		c.old = c.localRoots[0]
 		c.Replaces = c.old.ID
@@ -376,9 +378,6 @@ func (a *caAPI) crossSignPrimaryRoot(ctx context.Context, c *rootSync) error {
 // updateSecondaryConfiguration stores settings in a secondary datacenter. A new key type, or forceRenewal, renews the
 // intermediate certificate; the root can only be changed in the primary. The caller must hold changeMu.
 func (a *caAPI) updateSecondaryConfiguration(ctx context.Context, caState *ca.Config, old *ca.Root, s ca.Settings, forceRenewal bool) error {
-	if s.RootCert != "" {
-		return failure.Newf(failure.Invalid, "RootCert can only be set in the primary datacenter %s", a.Primary)
-	}
 	if !forceRenewal && !ca.NeedsRotation(caState.Settings, s) {
 		_, err := a.Applier.Apply(ctx, ca.TypeChange, &ca.Change{Settings: s, Root: old.ID})
 		return err

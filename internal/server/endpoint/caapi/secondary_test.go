@@ -281,7 +281,7 @@ func TestSecondaryConfiguration(t *testing.T) {
 			t.Errorf("leaf %+v", signed)
 		}
 		w := two.doRequest("PUT", "/v1/connect/ca/configuration", `{"Provider":"consul","Config":{"RootCert":"x","PrivateKey":"y"}}`, "")
-		if w.Code != 500 || w.Body.String() != "RootCert can only be set in the primary datacenter dc1" {
+		if w.Code != 500 || w.Body.String() != "RootCert and PrivateKey can only be set in the primary datacenter dc1" {
 			t.Errorf("a root for a secondary datacenter: %d %s", w.Code, w.Body)
 		}
 	})
