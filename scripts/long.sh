@@ -34,6 +34,7 @@ browser     ./scripts/browser.sh goals                        # web UI speed and
 faults      go test ./internal/test/compat/apps -run=TestIntegrationProxiesUnderFaults -count=1 -timeout=1h -v -faults=20 -connections=1000    # 1,000 connections through proxies while agents are killed and certificates are rotated
 denial      go test ./internal/test/compat/apps -run=TestIntegrationMySQLThroughProxies -count=5 -v -denial=1s    # a deny intention closes a MariaDB connection within one second (requires an idle host)
 proxy       go run ./internal/test/bench/cmd proxy -rounds 5        # built-in proxy compared with HAProxy: throughput, connection rate and memory
+differential go test ./internal/test/compat/differential -count=1 -timeout=1h -v -run TestDifferential -consul=consul -seeds=1,2,3,4,5 -requests=100000    # random requests to Consul and ctl, with the responses compared (requires consul in PATH)
 conformance go test ./internal/test/compat/conformance -count=1 -timeout=1h -all    # full test suite of the official Go client (takes several minutes)
 '
 command=$(sed -n "s/^${1:-none} \+\([^#]*\)#.*/\1/p" <<<"$runs")
