@@ -347,6 +347,7 @@ func weightedClustersFor(l *proxycfg.GatewayListener, s *entry.HTTPRouteService)
 		if f := s.ResponseFilters; f != nil {
 			one.ResponseHeadersToAdd, one.ResponseHeadersToRemove = headerFiltersToEnvoy(f.Headers)
 		}
+		addSplitHeaders(one, split)
 		list = append(list, one)
 	}
 	return list, nil

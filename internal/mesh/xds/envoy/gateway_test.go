@@ -235,3 +235,30 @@ func TestTCPPortOfAnIngressGateway(t *testing.T) {
 		t.Errorf("limits (- want, + got):\n%s", diff)
 	}
 }
+
+// TestSplitsThatDifferOnlyInHeaders checks that each split keeps its share and headers, for sidecars and API gateways.
+func TestSplitsThatDifferOnlyInHeaders(t *testing.T) {
+	e := entries{}
+	e.put(t, "proxy-defaults", "global", `{"Config":{"protocol":"http"}}`)
+	e.put(t, "service-splitter", "api", `{"Splits":[{"Weight":90},{"Weight":10,"RequestHeaders":{"Set":{"x-trial":"1"}}}]}`)
+	u := upstream(t, e, discochain.Overrides{}, nil)
+	sidecar, err := ChainRoutes(u.Chain)
+	if err != nil {
+		t.Fatal(err)
+	}
+	gateway, err := buildAPIGatewayRoutes(&proxycfg.GatewayListener{Upstreams: []*proxycfg.Upstream{u}},
+		&entry.HTTPRoute{Rules: []entry.HTTPRouteRule{{Services: []entry.HTTPRouteService{{Name: "api", Weight: 100}}}}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	for name, routes := range map[string][]*route.Route{"sidecar": sidecar, "API gateway": gateway} {
+		var got []string
+		for _, c := range routes[0].GetRoute().GetWeightedClusters().GetClusters() {
+			got = append(got, fmt.Sprint(c.GetName(), " ", c.GetWeight().GetValue(), " ", len(c.GetRequestHeadersToAdd())))
+		}
+		want := []string{"api.default.dc1.internal.TD.consul 9000 0", "api.default.dc1.internal.TD.consul 1000 1"}
+		if diff := cmp.Diff(want, got); diff != "" {
+			t.Errorf("%s: cluster, weight and number of headers (- want, + got):\n%s", name, diff)
+		}
+	}
+}

@@ -105,14 +105,25 @@ func routeToChainNode(c *discochain.Chain, nodeKey string) (*route.RouteAction, 
 		one := &route.WeightedCluster_ClusterWeight{
 			Name: ClusterName(c, next.Resolver.Target), Weight: uint32Value(int(math.Round(float64(s.Weight) * 100))),
 		}
-		if d := s.Definition; d != nil {
-			one.RequestHeadersToAdd, one.RequestHeadersToRemove = toEnvoyHeaderChanges(d.RequestHeaders)
-			one.ResponseHeadersToAdd, one.ResponseHeadersToRemove = toEnvoyHeaderChanges(d.ResponseHeaders)
-		}
+		addSplitHeaders(one, s)
 		weighted.Clusters = append(weighted.Clusters, one)
 	}
 	action.ClusterSpecifier = &route.RouteAction_WeightedClusters{WeightedClusters: weighted}
 	return action, nil
+}
+
+// addSplitHeaders adds a split's header changes to those that its cluster already has. Requests pass the split last,
+// and responses pass it first.
+func addSplitHeaders(to *route.WeightedCluster_ClusterWeight, s *discochain.Split) {
+	if s.Definition == nil {
+		return
+	}
+	add, remove := toEnvoyHeaderChanges(s.Definition.RequestHeaders)
+	to.RequestHeadersToAdd = slices.Concat(to.RequestHeadersToAdd, add)
+	to.RequestHeadersToRemove = slices.Concat(to.RequestHeadersToRemove, remove)
+	add, remove = toEnvoyHeaderChanges(s.Definition.ResponseHeaders)
+	to.ResponseHeadersToAdd = slices.Concat(add, to.ResponseHeadersToAdd)
+	to.ResponseHeadersToRemove = slices.Concat(remove, to.ResponseHeadersToRemove)
 }
 
 func buildRouteMatch(m *entry.RouteMatch) *route.RouteMatch {

@@ -176,3 +176,20 @@ func TestServer(t *testing.T) {
 		t.Errorf("got the rules %s, want one method with a condition that old versions of gRPC know, and the header x", text)
 	}
 }
+
+func TestSplitsToOneClusterAreMerged(t *testing.T) {
+	s := snapshotWithUpstream(nil, nil, nil)
+	const resolver = "resolver:api.default.default.dc1"
+	chain := s.Upstreams[0].Chain
+	chain.StartNode = "splitter:api.default.default"
+	chain.Nodes[chain.StartNode] = &discochain.Node{
+		Type:   discochain.TypeSplitter,
+		Splits: []*discochain.Split{{Weight: 90, NextNode: resolver}, {Weight: 10, NextNode: resolver}},
+	}
+	all, _ := translateSnapshot(s, []string{"api"})
+	config := decodeOnlyResource(t, all, xds.Routes, "api", &route.RouteConfiguration{})
+	got := config.GetVirtualHosts()[0].GetRoutes()[0].GetRoute().GetWeightedClusters().GetClusters()
+	if len(got) != 1 || got[0].GetWeight().GetValue() != 10000 {
+		t.Errorf("got clusters %v, want one with weight 10000", got)
+	}
+}

@@ -42,6 +42,9 @@ func (t *translation) addUpstreamResources(u *proxycfg.Upstream) {
 			toLegacyHeaderMatcher(h)
 		}
 		action := r.GetRoute()
+		if w := action.GetWeightedClusters(); w != nil {
+			w.Clusters = sumWeightsByCluster(w.GetClusters())
+		}
 		if action.GetTimeout() != nil {
 			action.MaxStreamDuration = &route.RouteAction_MaxStreamDuration{MaxStreamDuration: action.GetTimeout()}
 		}
@@ -59,6 +62,21 @@ func (t *translation) addUpstreamResources(u *proxycfg.Upstream) {
 			t.addResolverCluster(u, n)
 		}
 	}
+}
+
+// sumWeightsByCluster merges the splits that lead to the same cluster, because some gRPC clients use only the last one.
+// Header changes are dropped: gRPC does not apply them.
+func sumWeightsByCluster(splits []*route.WeightedCluster_ClusterWeight) (merged []*route.WeightedCluster_ClusterWeight) {
+	weights := map[string]*wrapperspb.UInt32Value{}
+	for _, s := range splits {
+		name := s.GetName()
+		if weights[name] == nil {
+			weights[name] = wrapperspb.UInt32(0)
+			merged = append(merged, &route.WeightedCluster_ClusterWeight{Name: name, Weight: weights[name]})
+		}
+		weights[name].Value += s.GetWeight().GetValue()
+	}
+	return merged
 }
 
 // isPeerClusterTarget reports whether a target is in a peer cluster. Peers are reached through gateways, for which gRPC
