@@ -28,7 +28,7 @@ const Namespace = "default"
 
 // Intention is a rule about traffic from a source to a destination. Its JSON matches the public API.
 type Intention struct {
-	// ID, Meta and the times are only set if the intention was created with an ID.
+	// ID and the times are set only if the intention was created with an ID. Otherwise, Meta is that of its entry.
 	CreatedAt   *time.Time `json:",omitempty"`
 	UpdatedAt   *time.Time `json:",omitempty"`
 	ID          string     `json:",omitempty"`
@@ -56,8 +56,12 @@ type Intention struct {
 func FromEntry(e *entry.ServiceIntentions, create, modify uint64) []Intention {
 	all := make([]Intention, 0, len(e.Sources))
 	for _, s := range e.Sources {
+		meta := e.Meta
+		if s.LegacyID != "" {
+			meta = s.LegacyMeta
+		}
 		all = append(all, Intention{
-			ID: s.LegacyID, Meta: s.LegacyMeta, CreatedAt: s.LegacyCreateTime, UpdatedAt: s.LegacyUpdateTime,
+			ID: s.LegacyID, Meta: meta, CreatedAt: s.LegacyCreateTime, UpdatedAt: s.LegacyUpdateTime,
 			Description: s.Description, SourceNS: Namespace, SourceName: s.Name, SourcePeer: s.Peer, SourceType: s.Type,
 			DestinationNS: Namespace, DestinationName: e.Name, Action: s.Action, Permissions: s.Permissions,
 			Precedence: s.Precedence, CreateIndex: create, ModifyIndex: modify, JWT: e.JWT,

@@ -345,3 +345,19 @@ func TestNamesWithANamespace(t *testing.T) {
 	s.doRequest(`POST /connect/intentions {"SourceName":"default/a","DestinationName":"default/default/b","Action":"deny"}`, "")
 	s.expectResponse("GET /connect/intentions/check?source=a&destination=b", `200 {"Allowed":false}`)
 }
+
+// TestMetaOfEntry checks that intentions show their entry's Meta, and that a client can write back what it has read.
+func TestMetaOfEntry(t *testing.T) {
+	s := newServer(t, authz.Open{}, intentionapi.Config{})
+	const exact = " /connect/intentions/exact?source=web&destination=db"
+	s.expectResponse("PUT"+exact+` {"Action":"deny","Meta":{"owner":"a"}}`, "500 Meta must not be specified")
+	s.expectResponse(`PUT /config {"Kind":"service-intentions","Name":"db","Meta":{"owner":"a"},"Sources":[{"Name":"web","Action":"allow"}]}`, "200 true")
+	s.expectResponse("PUT"+exact+` {"Action":"deny","Meta":{"owner":"a"}}`, "200 true")
+	s.expectResponse("PUT"+exact+` {"Action":"deny","Meta":{"owner":"b"}}`,
+		"500 Meta must not be specified, or should be unchanged during an update.")
+	for _, path := range []string{exact, " /connect/intentions?filter=Meta.owner==a", " /connect/intentions/match?by=source&name=web"} {
+		if got, want := s.doRequest("GET"+path, ""), `"Action":"deny","Meta":{"owner":"a"}`; !strings.Contains(got, want) {
+			t.Errorf("GET%s: got %s, want %s", path, got, want)
+		}
+	}
+}

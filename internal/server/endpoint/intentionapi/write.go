@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -134,13 +135,17 @@ func (a *intentionAPI) handlePutIntention(ctx context.Context, r *httpapi.Reques
 	if err := authz.Require(ctx, a.Authz, r.Options.Token, authz.Intention, destination, authz.Write); err != nil {
 		return nil, err
 	}
-	if len(b.Meta) > 0 {
-		return nil, failure.New(failure.Invalid, "Meta must not be specified, or should be unchanged during an update.")
-	}
 	s := &entry.Source{
 		Name: source, Type: b.SourceType, Action: b.Action, Permissions: b.Permissions, Description: b.Description,
 	}
 	return trueOrErrorResponse(a.editIntentions(ctx, r.Options.Token, destination, func(e *entry.ServiceIntentions) error {
+		switch { // clients send back the Meta that they have read
+		case len(b.Meta) == 0:
+		case len(e.Sources) == 0:
+			return failure.New(failure.Invalid, "Meta must not be specified")
+		case !maps.Equal(b.Meta, e.Meta):
+			return failure.New(failure.Invalid, "Meta must not be specified, or should be unchanged during an update.")
+		}
 		clearLegacyFields(e)
 		if at := indexOfSource(e, source); at >= 0 {
 			e.Sources[at] = s
