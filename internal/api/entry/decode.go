@@ -421,8 +421,8 @@ func normalizeFieldName(key string) string { return strings.ToLower(strings.Repl
 // ignoredField is the index of a field that requests may contain but cannot set.
 const ignoredField = -1
 
-// structFields holds the fields of a struct that requests can set. A field's "entry" tag is "-" if its key is unknown
-// in requests, "computed" if its value is ignored, or an alias.
+// structFields holds the fields of a struct that requests can set. A field's "entry" tag is "computed" if its value is
+// ignored, or an alias.
 type structFields struct {
 	list   []reflect.StructField
 	byName map[string]int // index into list by normalized key
@@ -445,7 +445,7 @@ func cachedStructFields(t reflect.Type) structFields {
 	f := structFields{byName: map[string]int{}}
 	for _, field := range reflect.VisibleFields(t) {
 		alias := field.Tag.Get("entry")
-		if field.Anonymous || alias == "-" {
+		if field.Anonymous {
 			continue
 		}
 		if alias == "computed" {

@@ -40,7 +40,6 @@ func TestParseErrors(t *testing.T) {
 		{"a text for a number", `{"Kind":"service-defaults","Name":"a","MaxInboundConnections":"x"}`, "cannot parse 'MaxInboundConnections' as int"},
 		{"a weight that is no number", `{"Kind":"service-splitter","Name":"a","Splits":[{"Weight":"NaN"}]}`, "cannot parse 'Splits[0].Weight' as float"},
 		{"a number that is too large", `{"Kind":"service-router","Name":"a","Routes":[{"Destination":{"NumRetries":4294967296}}]}`, "4294967296 is out of range"},
-		{"a computed field that only chains have", `{"Kind":"service-router","Name":"a","Routes":[{"Destination":{"Partition":"default"}}]}`, `invalid config key "Routes[0].Destination.Partition"`},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()

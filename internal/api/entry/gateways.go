@@ -152,15 +152,18 @@ type ExportedServices struct {
 
 // ExportedService is a service, or "*" for all, that other clusters may use.
 type ExportedService struct {
-	Name      string
+	Name string
+	// Namespace is accepted but not stored.
+	Namespace string     `json:",omitempty"`
 	Consumers []Consumer `json:",omitempty"`
 }
 
 // Consumer is a cluster that may use a service.
 type Consumer struct {
 	Peer string `json:",omitempty" entry:"peername"`
-	// Partition is supported only by Consul Enterprise.
-	Partition string `json:",omitempty"`
+	// Partition and SamenessGroup are supported only by Consul Enterprise.
+	Partition     string `json:",omitempty"`
+	SamenessGroup string `json:",omitempty"`
 }
 
 // APIGateway is a gateway whose routes are separate entries.

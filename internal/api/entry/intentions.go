@@ -24,7 +24,9 @@ type Source struct {
 	Type        string
 	Description string `json:",omitempty"`
 	// Peer is the source service's cluster, or "" for the local one.
-	Peer             string            `json:",omitempty"`
+	Peer string `json:",omitempty"`
+	// SamenessGroup must be empty, as in Consul Community Edition.
+	SamenessGroup    string            `json:",omitempty"`
 	LegacyMeta       map[string]string `json:",omitempty" entry:"computed"`
 	LegacyCreateTime *Time             `json:",omitempty" entry:"computed"`
 	LegacyUpdateTime *Time             `json:",omitempty" entry:"computed"`

@@ -93,7 +93,14 @@ type ProxyDefaults struct {
 	AccessLogs       api.AccessLogs
 	EnvoyExtensions  []EnvoyExtension `json:",omitempty"`
 	FailoverPolicy   *FailoverPolicy  `json:",omitempty"`
+	// PrioritizeByLocality must be empty, as in Consul Community Edition.
+	PrioritizeByLocality *LocalityPriority `json:",omitempty"`
 	Tail
+}
+
+// LocalityPriority selects whether proxies prefer nearby instances.
+type LocalityPriority struct {
+	Mode string `json:",omitempty"`
 }
 
 // FailoverPolicy selects the order in which failover uses its targets.

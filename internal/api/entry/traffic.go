@@ -12,8 +12,10 @@ type ServiceResolver struct {
 	// Redirect replaces the service with another one. The rest of the entry then has no effect.
 	Redirect *Redirect `json:",omitempty"`
 	// Failover specifies, by subset or "*" for all, where traffic goes when instances are unhealthy.
-	Failover     map[string]Failover `json:",omitempty"`
-	LoadBalancer *LoadBalancer       `json:",omitempty"`
+	Failover map[string]Failover `json:",omitempty"`
+	// PrioritizeByLocality must be empty, as in Consul Community Edition.
+	PrioritizeByLocality *LocalityPriority `json:",omitempty"`
+	LoadBalancer         *LoadBalancer     `json:",omitempty"`
 	Tail
 }
 
@@ -30,6 +32,10 @@ type Redirect struct {
 	ServiceSubset string `json:",omitempty"`
 	Datacenter    string `json:",omitempty"`
 	Peer          string `json:",omitempty"`
+	// Namespace, Partition and SamenessGroup must be empty, as in Consul Community Edition.
+	Namespace     string `json:",omitempty"`
+	Partition     string `json:",omitempty"`
+	SamenessGroup string `json:",omitempty"`
 }
 
 // Failover specifies where traffic goes when instances are unhealthy. Either Targets or the other fields are set.
@@ -40,6 +46,9 @@ type Failover struct {
 	Targets       []FailoverTarget `json:",omitempty"`
 	// Policy is rejected, as in Consul Community Edition.
 	Policy *FailoverPolicy `json:",omitempty"`
+	// Namespace and SamenessGroup must be empty, as in Consul Community Edition.
+	Namespace     string `json:",omitempty"`
+	SamenessGroup string `json:",omitempty"`
 }
 
 // FailoverTarget is a fallback for unhealthy instances. Empty fields default to those of the original.
@@ -48,6 +57,9 @@ type FailoverTarget struct {
 	ServiceSubset string `json:",omitempty"`
 	Datacenter    string `json:",omitempty"`
 	Peer          string `json:",omitempty"`
+	// Namespace and Partition must be empty, as in Consul Community Edition.
+	Namespace string `json:",omitempty"`
+	Partition string `json:",omitempty"`
 }
 
 // LoadBalancer configures how a proxy selects an instance.
@@ -99,8 +111,11 @@ type Split struct {
 	// Weight is a percentage, a multiple of 0.01. The sum of all is 100.
 	Weight float32
 	// Service is "" for the entry's own service.
-	Service         string         `json:",omitempty"`
-	ServiceSubset   string         `json:",omitempty"`
+	Service       string `json:",omitempty"`
+	ServiceSubset string `json:",omitempty"`
+	// Namespace and Partition are stored, but do not affect which instances receive the requests.
+	Namespace       string         `json:",omitempty"`
+	Partition       string         `json:",omitempty"`
 	RequestHeaders  *HeaderChanges `json:",omitempty"`
 	ResponseHeaders *HeaderChanges `json:",omitempty"`
 }
@@ -170,9 +185,9 @@ type RouteDestination struct {
 	IdleTimeout    Duration `json:",omitempty"`
 	Service        string   `json:",omitempty"`
 	ServiceSubset  string   `json:",omitempty"`
-	// Namespace and Partition are only set in compiled chains.
-	Namespace             string         `json:",omitempty" entry:"-"`
-	Partition             string         `json:",omitempty" entry:"-"`
+	// Namespace and Partition are part of the target's name, but do not affect which instances receive the requests.
+	Namespace             string         `json:",omitempty"`
+	Partition             string         `json:",omitempty"`
 	PrefixRewrite         string         `json:",omitempty"`
 	NumRetries            uint32         `json:",omitempty"`
 	RetryOnConnectFailure bool           `json:",omitempty"`

@@ -64,6 +64,7 @@ func (e *ExportedServices) normalizeAndValidate() error {
 		return fmt.Errorf("exported-services Name must be %q", ExportedServiceName)
 	}
 	for i, s := range e.Services {
+		e.Services[i].Namespace = ""
 		if s.Name == "" {
 			return fmt.Errorf("Services[%d]: service name cannot be empty", i) //nolint:staticcheck // Consul's text
 		}
@@ -71,6 +72,9 @@ func (e *ExportedServices) normalizeAndValidate() error {
 			return fmt.Errorf("Services[%d]: must have at least one consumer", i) //nolint:staticcheck // Consul's text
 		}
 		for j, c := range s.Consumers {
+			if c.SamenessGroup != "" {
+				return fmt.Errorf("Services[%d].Consumers[%d]: sameness-groups are an enterprise-only feature", i, j)
+			}
 			if c.Peer != "" && c.Partition != "" {
 				return fmt.Errorf("Services[%d].Consumers[%d]: must define at most one of Peer, Partition, or SamenessGroup", i, j)
 			}

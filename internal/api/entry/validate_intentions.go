@@ -98,6 +98,8 @@ func (s *Source) normalizeAndValidate(destination string) error {
 		return errors.New(".Name: wildcard character '*' cannot be used with partial values")
 	case strings.Contains(s.Peer, Wildcard):
 		return errors.New(".Peer: cannot use wildcard '*' in peer")
+	case s.SamenessGroup != "":
+		return errors.New(".SamenessGroup: Sameness groups are a Consul Enterprise feature.") //nolint:revive,staticcheck // Consul's text
 	case s.Type != "" && s.Type != SourceType:
 		return errors.New(".Type must be set to 'consul'")
 	case len(s.Description) > maxDescription:

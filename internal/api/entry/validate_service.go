@@ -1,6 +1,7 @@
 package entry
 
 import (
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -62,7 +63,14 @@ func (e *ProxyDefaults) normalizeAndValidate() error {
 	if errs := validateEnvoyExtensions(e.EnvoyExtensions); len(errs) > 0 {
 		return errs
 	}
-	return e.FailoverPolicy.validate()
+	return cmp.Or(e.FailoverPolicy.validate(), e.PrioritizeByLocality.validate())
+}
+
+func (p *LocalityPriority) validate() error {
+	if p != nil && p.Mode != "" {
+		return errors.New("Prioritize-by-locality requires Consul Enterprise") //nolint:staticcheck // Consul's text
+	}
+	return nil
 }
 
 func validateMTLSMode(mode string) error {

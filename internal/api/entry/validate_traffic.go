@@ -1,6 +1,7 @@
 package entry
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"math"
@@ -31,18 +32,15 @@ func (e *ServiceResolver) normalizeAndValidate() error {
 	if e.DefaultSubset != "" && !e.hasSubset(e.DefaultSubset) {
 		return fmt.Errorf("DefaultSubset %q is not a valid subset", e.DefaultSubset)
 	}
+	if err := e.PrioritizeByLocality.validate(); err != nil {
+		return err
+	}
 	if e.Redirect != nil {
 		if err := e.validateRedirect(); err != nil {
 			return err
 		}
-		if len(e.Failover) > 0 {
-			return errors.New("Redirect and Failover cannot both be set")
-		}
 	}
 	for _, subset := range sortedKeys(e.Failover) {
-		if subset != Wildcard && !e.hasSubset(subset) {
-			return fmt.Errorf("Bad Failover[%q]: not a valid subset subset", subset) //nolint:staticcheck // Consul's text
-		}
 		f := e.Failover[subset]
 		if err := e.validateFailover(subset, &f); err != nil {
 			return err
@@ -67,7 +65,12 @@ func (e *ServiceResolver) hasSubset(name string) bool {
 
 func (e *ServiceResolver) validateRedirect() error {
 	r := e.Redirect
+	if err := rejectEnterpriseFields(r.Partition, r.Namespace, r.SamenessGroup); err != nil {
+		return fmt.Errorf("Redirect: %w", err)
+	}
 	switch {
+	case len(e.Failover) > 0:
+		return errors.New("Redirect and Failover cannot both be set")
 	case *r == Redirect{}:
 		return errors.New("Redirect is empty")
 	case r.Peer != "" && r.Datacenter != "":
@@ -84,11 +87,26 @@ func (e *ServiceResolver) validateRedirect() error {
 	return nil
 }
 
+// rejectEnterpriseFields fails if any argument is set, even to "default".
+func rejectEnterpriseFields(partition, namespace, samenessGroup string) error {
+	for _, f := range [][2]string{{"Partition", partition}, {"Namespace", namespace}, {"SamenessGroup", samenessGroup}} {
+		if f[1] != "" {
+			return fmt.Errorf("Setting %s requires Consul Enterprise", f[0]) //nolint:staticcheck // Consul's text
+		}
+	}
+	return nil
+}
+
 func (e *ServiceResolver) validateFailover(subset string, f *Failover) error {
 	bad := func(format string, args ...any) error {
 		return fmt.Errorf("Bad Failover[%q]%w", subset, fmt.Errorf(format, args...)) //nolint:staticcheck // Consul's text
 	}
+	if err := rejectEnterpriseFields("", f.Namespace, f.SamenessGroup); err != nil {
+		return bad(": %w", err)
+	}
 	switch {
+	case subset != Wildcard && !e.hasSubset(subset):
+		return bad(": not a valid subset subset")
 	case f.Service == "" && f.ServiceSubset == "" && len(f.Datacenters) == 0 && len(f.Targets) == 0:
 		return bad(": one of Service, ServiceSubset, Namespace, Targets, SamenessGroup, or Datacenters is required")
 	case f.Policy != nil && f.Policy.Mode != "":
@@ -105,6 +123,9 @@ func (e *ServiceResolver) validateFailover(subset string, f *Failover) error {
 		return bad(".Datacenters: found empty datacenter")
 	}
 	for i, t := range f.Targets {
+		if err := rejectEnterpriseFields(t.Partition, t.Namespace, ""); err != nil {
+			return bad(".Targets[%d]: %w", i, err)
+		}
 		if own := t.Service == "" || t.Service == e.Name; own && t.Peer == "" && t.ServiceSubset != "" && !e.hasSubset(t.ServiceSubset) {
 			return bad(".Targets[%d]: ServiceSubset %q is not a valid subset of %q", i, t.ServiceSubset, e.Name)
 		}
@@ -169,7 +190,7 @@ func (e *ServiceSplitter) normalizeAndValidate() error {
 		return errors.New("no splits configured")
 	}
 	sum := 0
-	seen := map[[2]string]bool{}
+	seen := map[[4]string]bool{}
 	for i := range e.Splits {
 		s := &e.Splits[i]
 		hundredths := math.Round(float64(s.Weight * 100))
@@ -178,12 +199,13 @@ func (e *ServiceSplitter) normalizeAndValidate() error {
 		}
 		s.Weight = float32(hundredths / 100)
 		sum += int(hundredths)
-		to := [2]string{s.Service, s.ServiceSubset}
-		if to[0] == "" {
-			to[0] = e.Name
+		if s.RequestHeaders != nil || s.ResponseHeaders != nil {
+			continue // it can share its destination with other splits
 		}
+		to := [4]string{cmp.Or(s.Service, e.Name), s.ServiceSubset, s.Namespace, s.Partition}
 		if seen[to] {
-			return fmt.Errorf(`split destination occurs more than once: service=%q, subset=%q, namespace="", partition=""`, to[0], to[1])
+			return fmt.Errorf("split destination occurs more than once: service=%q, subset=%q, namespace=%q, partition=%q",
+				to[0], to[1], to[2], to[3])
 		}
 		seen[to] = true
 	}

@@ -114,7 +114,7 @@ func (e configEntryKind) toDocument(members map[string]any) (*Document, error) {
 }
 
 // stripDefaultTenancy removes the default namespace and partition names, which Consul Enterprise adds to entries.
-// User-defined maps are left unchanged.
+// User-defined maps are left unchanged, and so are routes and splits, which store these names as written.
 func stripDefaultTenancy(value any) {
 	switch v := value.(type) {
 	case []any:
@@ -128,7 +128,7 @@ func stripDefaultTenancy(value any) {
 			}
 		}
 		for key, member := range v {
-			if !slices.Contains([]string{"Meta", "Config", "Arguments", "Add", "Set"}, key) {
+			if !slices.Contains([]string{"Meta", "Config", "Arguments", "Add", "Set", "Routes", "Splits"}, key) {
 				stripDefaultTenancy(member)
 			}
 		}

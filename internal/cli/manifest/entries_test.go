@@ -50,3 +50,21 @@ func TestConsulEntriesRoundTrip(t *testing.T) {
 		t.Errorf("%d entries were compared; the recording has more", compared)
 	}
 }
+
+// TestRouteKeepsDefaultNamespace checks that a file that names the default namespace equals the entry that it creates.
+func TestRouteKeepsDefaultNamespace(t *testing.T) {
+	t.Parallel()
+	const routes = `"Routes":[{"Destination":{"Namespace":"default","Partition":"default"}}]}`
+	k := configEntryKind{"service-router"}
+	want, err := k.Canonicalize("web", json.RawMessage("{"+routes))
+	if err != nil {
+		t.Fatal(err)
+	}
+	members, err := decodeObject(json.RawMessage(`{"Kind":"service-router","Name":"web","Namespace":"default",` + routes))
+	if err != nil {
+		t.Fatal(err)
+	}
+	if got, err := k.toDocument(members); err != nil || string(got.Spec) != string(want) {
+		t.Errorf("got %+v, error %v, want %s", got, err, want)
+	}
+}

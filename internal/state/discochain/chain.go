@@ -110,4 +110,6 @@ type Target struct {
 	SNI string `json:",omitempty"`
 	// Name is the target's name in proxy configuration.
 	Name string `json:",omitempty"`
+	// PrioritizeByLocality is copied from the entries and has no effect.
+	PrioritizeByLocality *entry.LocalityPriority `json:",omitempty"`
 }

@@ -175,7 +175,7 @@ func (c *compiler) compileStartNode() (string, error) {
 		router = findEntry[entry.ServiceRouter](c.src, entry.KindServiceRouter, service)
 	}
 	if router == nil {
-		return c.compileServiceNode(service, "")
+		return c.compileServiceNode(c.localRef(service, ""))
 	}
 	c.usedEntries = true
 	if err := c.setOrCheckProtocol(service); err != nil {
@@ -185,17 +185,18 @@ func (c *compiler) compileStartNode() (string, error) {
 	c.chain.Nodes[node.key()] = node
 	for i := range router.Routes {
 		route := &router.Routes[i]
-		destination, subset := service, ""
+		to := c.localRef(service, "")
 		if d := route.Destination; d != nil {
-			destination, subset = c.internServiceName(d.Service, service), d.ServiceSubset
+			to.service, to.subset = c.internServiceName(d.Service, service), d.ServiceSubset
+			to.namespace, to.partition = cmp.Or(d.Namespace, to.namespace), cmp.Or(d.Partition, to.partition)
 		}
-		next, err := c.compileServiceNode(destination, subset)
+		next, err := c.compileServiceNode(to)
 		if err != nil {
 			return "", err
 		}
 		node.Routes = append(node.Routes, &Route{Definition: route, NextNode: next})
 	}
-	next, err := c.compileServiceNode(service, "")
+	next, err := c.compileServiceNode(c.localRef(service, ""))
 	if err != nil {
 		return "", err
 	}
@@ -214,9 +215,9 @@ func (c *compiler) compileStartNode() (string, error) {
 }
 
 // compileServiceNode returns the key of the node that receives a service's traffic: a splitter or a resolver.
-func (c *compiler) compileServiceNode(name, subset string) (string, error) {
-	if subset == "" && !c.resolverOnly {
-		s, err := c.compileSplitterNode(name)
+func (c *compiler) compileServiceNode(p targetRef) (string, error) {
+	if p.subset == "" && !c.resolverOnly {
+		s, err := c.compileSplitterNode(p.service)
 		if err != nil {
 			return "", err
 		}
@@ -224,7 +225,7 @@ func (c *compiler) compileServiceNode(name, subset string) (string, error) {
 			return s.key(), nil
 		}
 	}
-	return c.compileResolverNode(targetRef{service: name, subset: subset, datacenter: c.request.Datacenter})
+	return c.compileResolverNode(p)
 }
 
 // removeUnreachable removes the nodes and targets that no path from the first node reaches.

@@ -440,3 +440,22 @@ func TestRecordedSettings(t *testing.T) {
 		}
 	}
 }
+
+// TestRouteToNamespace checks that a route's namespace and partition are part of its target's names.
+func TestRouteToNamespace(t *testing.T) {
+	src := entries{}
+	src.put(t, allHTTP+`, service-router web {"Routes":[{"Destination":{"Service":"a","Namespace":"x","Partition":"y"}},
+		{"Destination":{"Namespace":"default","Partition":"default"}}]}`)
+	chain, err := Compile(src, Request{Service: "web", Datacenter: "dc1", TrustDomain: "TD"})
+	if err != nil {
+		t.Fatal(err)
+	}
+	got := map[string]string{}
+	for id, target := range chain.Targets {
+		got[id] = target.SNI
+	}
+	want := map[string]string{"a.x.y.dc1": "a.x.y.dc1.internal-v1.TD", "web.default.default.dc1": "web.default.dc1.internal.TD"}
+	if !reflect.DeepEqual(got, want) {
+		t.Errorf("SNI by target: got %v, want %v", got, want)
+	}
+}

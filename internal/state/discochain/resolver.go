@@ -2,16 +2,28 @@ package discochain
 
 import (
 	"cmp"
+
 	"github.com/ctl-sh/ctl/internal/api/entry"
 	"github.com/ctl-sh/ctl/internal/util/failure"
 )
 
-// targetRef identifies a set of instances of a service.
-type targetRef struct{ service, subset, datacenter, peer string }
+// targetRef identifies a set of instances of a service. namespace and partition affect only the target's names.
+type targetRef struct{ service, subset, namespace, partition, datacenter, peer string }
+
+// localRef returns the reference to a service in the downstream's datacenter.
+func (c *compiler) localRef(service, subset string) targetRef {
+	return targetRef{
+		service:    service,
+		subset:     subset,
+		namespace:  defaultNamespace,
+		partition:  defaultPartition,
+		datacenter: c.request.Datacenter,
+	}
+}
 
 // targetID returns p's key in Chain.Targets. For a peer, it does not include the subset.
 func (p targetRef) targetID() string {
-	id := p.service + "." + defaultNamespace + "." + defaultPartition + "."
+	id := p.service + "." + p.namespace + "." + p.partition + "."
 	switch {
 	case p.peer != "":
 		return id + "external." + p.peer
@@ -94,7 +106,7 @@ func (c *compiler) resolveRedirects(p targetRef) (targetRef, *entry.ServiceResol
 // isEmptyResolver reports whether a resolver has no settings. It counts as missing then.
 func isEmptyResolver(e *entry.ServiceResolver) bool {
 	return e.ConnectTimeout == 0 && e.RequestTimeout == 0 && e.DefaultSubset == "" && len(e.Subsets) == 0 && e.Redirect == nil &&
-		len(e.Failover) == 0 && e.LoadBalancer == nil
+		len(e.Failover) == 0 && e.LoadBalancer == nil && e.PrioritizeByLocality == nil
 }
 
 // checkExternalServiceResolver fails if the resolver of a service outside the mesh selects instances, which are
@@ -194,14 +206,14 @@ func (c *compiler) addTarget(p targetRef, e *entry.ServiceResolver) *Target {
 		ID:             id,
 		Service:        p.service,
 		ServiceSubset:  p.subset,
-		Namespace:      defaultNamespace,
-		Partition:      defaultPartition,
+		Namespace:      p.namespace,
+		Partition:      p.partition,
 		Datacenter:     p.datacenter,
 		Peer:           p.peer,
 	}
 	c.chain.Targets[id] = t
 	if e != nil {
-		t.Subset = e.Subsets[p.subset]
+		t.Subset, t.PrioritizeByLocality = e.Subsets[p.subset], e.PrioritizeByLocality
 		if e.ConnectTimeout > 0 {
 			t.ConnectTimeout = e.ConnectTimeout
 		}
@@ -214,7 +226,11 @@ func (c *compiler) addTarget(p targetRef, e *entry.ServiceResolver) *Target {
 	if p.peer != "" {
 		return t
 	}
-	name := p.service + "." + defaultNamespace + "." + p.datacenter + ".internal." + c.request.TrustDomain
+	location := p.datacenter + ".internal."
+	if p.partition != defaultPartition {
+		location = p.partition + "." + p.datacenter + ".internal-v1."
+	}
+	name := p.service + "." + p.namespace + "." + location + c.request.TrustDomain
 	if p.subset != "" {
 		name = p.subset + "." + name
 	}

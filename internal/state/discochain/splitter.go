@@ -64,7 +64,7 @@ func (c *compiler) compileSplit(node *Node, service string, s *entry.Split) erro
 			return nil
 		}
 	}
-	next, err := c.compileResolverNode(targetRef{service: destination, subset: s.ServiceSubset, datacenter: c.request.Datacenter})
+	next, err := c.compileResolverNode(c.localRef(destination, s.ServiceSubset))
 	if err != nil {
 		return err
 	}

@@ -167,7 +167,7 @@ func TestValidateEntry(t *testing.T) {
 		{`GET /v1/config/service-defaults`, 200, `[]`},
 		{`POST /v1/ctl/config/check {"Kind":"service-defaults","Name":"web","Protocl":"http"}`, 400, `invalid config key "Protocl"; did you mean Protocol?`},
 		{`POST /v1/ctl/config/check {"Kind":"service-splitter","Name":"web","Splits":[{"Weight":50},{"share":50}]}`, 400,
-			`invalid config key "Splits[1].share"; valid keys are Weight, Service, ServiceSubset, RequestHeaders, ResponseHeaders`},
+			`invalid config key "Splits[1].share"; valid keys are Weight, Service, ServiceSubset, Namespace, Partition, RequestHeaders, ResponseHeaders`},
 		{`POST /v1/ctl/config/check {"Kind":"service-splitter","Name":"web","Splits":[{"Weight":100}]}`, 500, `discovery chain "web" uses a protocol "tcp" that does not permit advanced routing or splitting behavior`},
 		{`POST /v1/ctl/config/check {"Kind":"service-resolver","Name":"web","Subsets":{"v1":{"Filter":"a =="}}}`, 500,
 			`Filter for subset "v1" is not a valid expression: 1:5 (4): no match found, expected: "-", "0", "\"", "` + "`" + `", [ \t\r\n], [1-9] or [a-zA-Z]`},
