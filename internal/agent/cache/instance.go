@@ -60,6 +60,7 @@ type Instance struct {
 	Address Address // zero means the address of the node
 	Tagged  map[string]Address
 	Port    int
+	Ports   []catalog.NamedPort
 	Tags    []string // in lower case
 	Health  Health
 	Weight  int // depends on the health
@@ -67,6 +68,16 @@ type Instance struct {
 
 // HasTag reports whether the instance has the tag, which must be in lower case.
 func (i *Instance) HasTag(tag string) bool { return slices.Contains(i.Tags, tag) }
+
+// NamedPort returns the instance's port with the name, ignoring case, or nil.
+func (i *Instance) NamedPort(name string) *catalog.NamedPort {
+	for n := range i.Ports {
+		if strings.EqualFold(i.Ports[n].Name, name) {
+			return &i.Ports[n]
+		}
+	}
+	return nil
+}
 
 // Service contains all instances of a service in one datacenter, healthy or not. It is immutable.
 type Service struct{ Instances []Instance }
@@ -103,7 +114,7 @@ func newInstance(node *Node, row *catalog.Health) Instance {
 	s := row.Service
 	in := Instance{
 		Node: node, ID: s.ID, Service: s.Service, Address: parseAddress(s.Address, 0),
-		Port: s.Port, Tagged: map[string]Address{},
+		Port: s.Port, Ports: s.Ports, Tagged: map[string]Address{},
 	}
 	for name, a := range s.TaggedAddresses {
 		// Agents also add the service's own address as a tagged address; it needs no second copy

@@ -30,6 +30,7 @@ type parsedName struct {
 	kind lookupKind
 	name string // name of the service, node or query; hex digits for kindAddr
 	tag  string
+	port string // name of a service's port; empty means the default port
 	dc   string // empty means the local datacenter; NAME.peer is a peer cluster
 }
 
@@ -62,8 +63,8 @@ func parseName(labels [][]byte, isSRVQuery bool) (parsedName, bool) {
 		if k == kindNone && isSRVQuery && labels[i][0] == '_' {
 			k, parts = kindService, labels[:i+1]
 		}
-		if k == kindNone {
-			continue
+		if k == kindNone || i > 0 && string(labels[i-1]) == "service" && startsWithPort(labels[i:]) {
+			continue // a port can have the name of a kind
 		}
 		s := parsedName{kind: k}
 		if !s.parseLocality(labels[i+1:]) || len(parts) == 0 {
@@ -74,8 +75,14 @@ func parseName(labels [][]byte, isSRVQuery bool) (parsedName, bool) {
 	return parsedName{}, false
 }
 
+// startsWithPort reports whether the labels start with NAME.port.
+func startsWithPort(labels [][]byte) bool { return len(labels) >= 2 && string(labels[1]) == "port" }
+
 // parseLocality parses the labels between the kind and the zone.
 func (s *parsedName) parseLocality(labels [][]byte) bool {
+	if s.kind == kindService && startsWithPort(labels) {
+		s.port, labels = string(labels[0]), labels[2:]
+	}
 	switch {
 	case s.kind == kindAddr, len(labels) == 0: // the datacenter of an address does not matter
 		return true

@@ -42,7 +42,7 @@ func (x *exchange) answerService(s parsedName) error {
 	if err != nil {
 		return err
 	}
-	if x.selectHealthyInstances(svc, s.tag); len(x.order) == 0 {
+	if x.selectHealthyInstances(svc, s); len(x.order) == 0 {
 		return errNXDomain
 	}
 	return x.answerWithInstances(svc, s, x.settings.serviceTTL(s.name))
@@ -122,8 +122,8 @@ func (x *exchange) lookupInstances(s parsedName) (*cache.Service, error) {
 	return x.server.cfg.Lookup.Service(x.ctx, s.dc, s.name, x.opts)
 }
 
-// selectHealthyInstances stores the indexes of the healthy instances with the tag in x.order.
-func (x *exchange) selectHealthyInstances(svc *cache.Service, tag string) {
+// selectHealthyInstances stores the indexes of the healthy instances with the name's tag and port in x.order.
+func (x *exchange) selectHealthyInstances(svc *cache.Service, s parsedName) {
 	x.order = x.order[:0]
 	if svc == nil {
 		return
@@ -133,7 +133,8 @@ func (x *exchange) selectHealthyInstances(svc *cache.Service, tag string) {
 		worst = cache.Passing
 	}
 	for i := range svc.Instances {
-		if in := &svc.Instances[i]; in.Health <= worst && (tag == "" || in.HasTag(tag)) {
+		in := &svc.Instances[i]
+		if in.Health <= worst && (s.tag == "" || in.HasTag(s.tag)) && (s.port == "" || in.NamedPort(s.port) != nil) {
 			x.order = append(x.order, int32(i))
 		}
 	}
@@ -261,7 +262,10 @@ func (x *exchange) addSRVRecords(svc *cache.Service, s parsedName, ttl uint32) e
 	for i := range x.order {
 		in := &svc.Instances[x.shuffleNextInstance(i)]
 		a := x.instanceEndpoint(in, anyFamily, wan)
-		k := recordKey{ip: a.IP, port: uint16(a.port)} // ports are validated at registration
+		if p := in.NamedPort(s.port); p != nil && !p.Default { // a tagged address translates only the default port
+			a.port = p.Port
+		}
+		k := recordKey{ip: a.IP, port: uint16(a.port)} // a port that is out of range wraps, as in Consul
 		if !a.IP.IsValid() || a.isNode {
 			k.text = a.dedupName(in)
 		}
@@ -403,7 +407,7 @@ func (x *exchange) addInZoneAddresses(owner dnswire.Name, s parsedName, f addres
 		}
 		order := x.order // the instances of the service that led here
 		x.order = nil
-		x.selectHealthyInstances(svc, s.tag)
+		x.selectHealthyInstances(svc, s)
 		for i := range min(len(x.order), x.maxAnswers(dns.TypeA)) {
 			add(x.instanceEndpoint(&svc.Instances[x.shuffleNextInstance(i)], f, x.needsWANAddress(s.dc)).Address)
 		}

@@ -110,6 +110,7 @@ func (s *Service) equal(o *Service) bool {
 		s.Address == o.Address && s.SocketPath == o.SocketPath && maps.Equal(s.TaggedAddresses, o.TaggedAddresses) &&
 		s.Weights == o.Weights && s.EnableTagOverride == o.EnableTagOverride && s.Kind == o.Kind &&
 		(s.Connect != nil) == (o.Connect != nil && o.Connect.Native) && (s.Proxy == nil || s.Proxy.equal(o.Proxy)) &&
+		slices.Equal(s.Ports, o.Ports) &&
 		(s.Locality == o.Locality || s.Locality != nil && o.Locality != nil && *s.Locality == *o.Locality)
 }
 

@@ -27,6 +27,7 @@ type ServiceDefinition struct {
 	TaggedAddresses   map[string]api.Address
 	Meta              map[string]string
 	Port              int
+	Ports             []api.NamedPort
 	SocketPath        string
 	Check             *checks.Definition
 	Checks            []*checks.Definition
@@ -173,6 +174,11 @@ func (d *ServiceDefinition) normalizeAndValidate() error {
 	if err := validateMeta(d.Meta); err != nil {
 		return fmt.Errorf("Invalid Service Meta: %w", err) //nolint:staticcheck // Consul's text
 	}
+	port, err := api.DefaultPort(d.Port, d.Ports)
+	if err != nil {
+		return fmt.Errorf("Validation failed: %w", Violations{err.Error()}) //nolint:staticcheck // Consul's text
+	}
+	d.Port = port
 	switch violations := append(d.basicViolations(), d.meshViolations()...); {
 	case len(violations) > 0 && d.parent != "":
 		return fmt.Errorf("Failed Validation: %w", violations) //nolint:staticcheck // Consul's text
@@ -346,7 +352,7 @@ func (d *ServiceDefinition) toService() *Service {
 	s := &Service{
 		ID: d.ID, Service: d.Name, Tags: append([]string{}, d.Tags...), Meta: d.Meta, Port: d.Port, Address: d.Address,
 		SocketPath: d.SocketPath, TaggedAddresses: withDefaultTaggedAddresses(d.TaggedAddresses, d.Address, d.Port), Weights: *d.Weights, EnableTagOverride: d.EnableTagOverride,
-		Locality: d.Locality,
+		Locality: d.Locality, Ports: append([]api.NamedPort(nil), d.Ports...),
 	}
 	if s.Meta == nil {
 		s.Meta = map[string]string{}

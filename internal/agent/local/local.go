@@ -47,6 +47,7 @@ type Service struct {
 	Tags              []string
 	Meta              map[string]string
 	Port              int
+	Ports             []api.NamedPort `json:",omitempty"`
 	Address           string
 	SocketPath        string                 `json:",omitempty"`
 	TaggedAddresses   map[string]api.Address `json:",omitempty"`

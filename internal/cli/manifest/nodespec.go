@@ -34,7 +34,9 @@ type ExternalService struct {
 	TaggedAddresses map[string]api.Address
 	Meta            map[string]string
 	Port            int
-	SocketPath      string
+	// Ports are named ports. If there are any, Port can be omitted.
+	Ports      []api.NamedPort
+	SocketPath string
 	// Weights default to 1.
 	Weights           api.Weights
 	EnableTagOverride bool
@@ -111,6 +113,12 @@ func (n *ExternalNode) normalizeAndValidate() error {
 			return fmt.Errorf("Services[%d].Service is missing; set it to the service name", i)
 		}
 		s.ID = cmp.Or(s.ID, s.Service)
+		if _, err := api.DefaultPort(s.Port, s.Ports); err != nil {
+			return fmt.Errorf("service %q: %w", s.ID, err)
+		}
+		if len(s.Ports) > 0 {
+			s.Port = 0 // the catalog derives it
+		}
 		if s.Weights == (api.Weights{Passing: 1, Warning: 1}) {
 			s.Weights = api.Weights{}
 		}

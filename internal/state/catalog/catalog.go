@@ -58,7 +58,8 @@ func Module() store.Module {
 			store.NewCommand(TypeRegister, "catalog.register", applyRegister),
 			store.NewCommand(TypeDeregister, "catalog.deregister", applyDeregister),
 			store.NewCommand(TypePruneRemovals, "catalog.forget", applyPruneRemovals),
-			store.NewCommand(TypeScopedRegister, "catalog.register-scoped", applyScopedRegister).WithFormat(5),
+			store.NewCommand(TypeScopedRegister, "catalog.register-scoped", applyScopedRegister).WithFormat(5).
+				WithFieldsFormat(FormatNamedPorts),
 			store.NewCommand(TypeScopedDeregister, "catalog.deregister-scoped", applyScopedDeregister).WithFormat(5),
 			store.NewCommand(TypeDegradeCheck, "catalog.degrade-check", applyDegradeCheck).WithFormat(6),
 		},

@@ -21,7 +21,7 @@ func (s *Service) equal(o *Service) bool {
 		bytes.Equal(s.Proxy, o.Proxy) && maps.Equal(s.TaggedAddresses, o.TaggedAddresses) &&
 		s.Service == o.Service && s.Address == o.Address && s.Port == o.Port && s.Weights == o.Weights &&
 		s.EnableTagOverride == o.EnableTagOverride && slices.Equal(s.Tags, o.Tags) && maps.Equal(s.Meta, o.Meta) &&
-		s.Locality.equal(o.Locality)
+		s.Locality.equal(o.Locality) && slices.Equal(s.Ports, o.Ports)
 }
 
 func (l *Locality) equal(o *Locality) bool { return l == o || l != nil && o != nil && *l == *o }

@@ -32,6 +32,13 @@ type Weights struct {
 	Warning int `msg:"w"`
 }
 
+// NamedPort is one of several ports of an instance; see api.NamedPort.
+type NamedPort struct {
+	Name    string `msg:"n"`
+	Port    int    `msg:"p"`
+	Default bool   `msg:"d,omitempty"`
+}
+
 // Service is an instance of a service on a node.
 type Service struct {
 	Node    string `msg:"n"`
@@ -47,6 +54,8 @@ type Service struct {
 	SocketPath        string    `msg:"so,omitempty"`
 	Weights           Weights   `msg:"w"`
 	EnableTagOverride bool      `msg:"o,omitempty"`
+	// Ports are the named ports. If there are any, Port is the default one.
+	Ports []NamedPort `msg:"ps,omitempty"`
 	// Locality is nil if unknown.
 	Locality *Locality `msg:"lo,omitempty"`
 	// ConnectNative is true for an instance that implements the mesh's protocol itself.

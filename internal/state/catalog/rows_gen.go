@@ -420,6 +420,91 @@ func (z Locality) Msgsize() (s int) {
 }
 
 // MarshalMsg implements msgp.Marshaler
+func (z NamedPort) MarshalMsg(b []byte) (o []byte, err error) {
+	o = msgp.Require(b, z.Msgsize())
+	// check for omitted fields
+	zb0001Len := uint32(3)
+	var zb0001Mask uint8 /* 3 bits */
+	_ = zb0001Mask
+	if z.Default == false {
+		zb0001Len--
+		zb0001Mask |= 0x4
+	}
+	// variable map header, size zb0001Len
+	o = append(o, 0x80|uint8(zb0001Len))
+
+	// skip if no fields are to be emitted
+	if zb0001Len != 0 {
+		// string "n"
+		o = append(o, 0xa1, 0x6e)
+		o = msgp.AppendString(o, z.Name)
+		// string "p"
+		o = append(o, 0xa1, 0x70)
+		o = msgp.AppendInt(o, z.Port)
+		if (zb0001Mask & 0x4) == 0 { // if not omitted
+			// string "d"
+			o = append(o, 0xa1, 0x64)
+			o = msgp.AppendBool(o, z.Default)
+		}
+	}
+	return
+}
+
+// UnmarshalMsg implements msgp.Unmarshaler
+func (z *NamedPort) UnmarshalMsg(bts []byte) (o []byte, err error) {
+	var field []byte
+	_ = field
+	var zb0001 uint32
+	zb0001, bts, err = msgp.ReadMapHeaderBytes(bts)
+	if err != nil {
+		err = msgp.WrapError(err)
+		return
+	}
+	for zb0001 > 0 {
+		zb0001--
+		field, bts, err = msgp.ReadMapKeyZC(bts)
+		if err != nil {
+			err = msgp.WrapError(err)
+			return
+		}
+		switch msgp.UnsafeString(field) {
+		case "n":
+			z.Name, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Name")
+				return
+			}
+		case "p":
+			z.Port, bts, err = msgp.ReadIntBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Port")
+				return
+			}
+		case "d":
+			z.Default, bts, err = msgp.ReadBoolBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Default")
+				return
+			}
+		default:
+			bts, err = msgp.Skip(bts)
+			if err != nil {
+				err = msgp.WrapError(err)
+				return
+			}
+		}
+	}
+	o = bts
+	return
+}
+
+// Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
+func (z NamedPort) Msgsize() (s int) {
+	s = 1 + 2 + msgp.StringPrefixSize + len(z.Name) + 2 + msgp.IntSize + 2 + msgp.BoolSize
+	return
+}
+
+// MarshalMsg implements msgp.Marshaler
 func (z *Node) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
 	// check for omitted fields
@@ -1626,8 +1711,8 @@ func (z *ScopedRemoval) Msgsize() (s int) {
 func (z *Service) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
 	// check for omitted fields
-	zb0001Len := uint32(18)
-	var zb0001Mask uint32 /* 18 bits */
+	zb0001Len := uint32(19)
+	var zb0001Mask uint32 /* 19 bits */
 	_ = zb0001Mask
 	if z.Kind == "" {
 		zb0001Len--
@@ -1653,21 +1738,25 @@ func (z *Service) MarshalMsg(b []byte) (o []byte, err error) {
 		zb0001Len--
 		zb0001Mask |= 0x800
 	}
-	if z.Locality == nil {
+	if z.Ports == nil {
 		zb0001Len--
 		zb0001Mask |= 0x1000
 	}
-	if z.ConnectNative == false {
+	if z.Locality == nil {
 		zb0001Len--
 		zb0001Mask |= 0x2000
 	}
-	if z.Proxy == nil {
+	if z.ConnectNative == false {
 		zb0001Len--
 		zb0001Mask |= 0x4000
 	}
-	if z.Destination == "" {
+	if z.Proxy == nil {
 		zb0001Len--
 		zb0001Mask |= 0x8000
+	}
+	if z.Destination == "" {
+		zb0001Len--
+		zb0001Mask |= 0x10000
 	}
 	// variable map header, size zb0001Len
 	o = msgp.AppendMapHeader(o, zb0001Len)
@@ -1740,6 +1829,38 @@ func (z *Service) MarshalMsg(b []byte) (o []byte, err error) {
 			o = msgp.AppendBool(o, z.EnableTagOverride)
 		}
 		if (zb0001Mask & 0x1000) == 0 { // if not omitted
+			// string "ps"
+			o = append(o, 0xa2, 0x70, 0x73)
+			o = msgp.AppendArrayHeader(o, uint32(len(z.Ports)))
+			for za0002 := range z.Ports {
+				// check for omitted fields
+				zb0003Len := uint32(3)
+				var zb0003Mask uint8 /* 3 bits */
+				_ = zb0003Mask
+				if z.Ports[za0002].Default == false {
+					zb0003Len--
+					zb0003Mask |= 0x4
+				}
+				// variable map header, size zb0003Len
+				o = append(o, 0x80|uint8(zb0003Len))
+
+				// skip if no fields are to be emitted
+				if zb0003Len != 0 {
+					// string "n"
+					o = append(o, 0xa1, 0x6e)
+					o = msgp.AppendString(o, z.Ports[za0002].Name)
+					// string "p"
+					o = append(o, 0xa1, 0x70)
+					o = msgp.AppendInt(o, z.Ports[za0002].Port)
+					if (zb0003Mask & 0x4) == 0 { // if not omitted
+						// string "d"
+						o = append(o, 0xa1, 0x64)
+						o = msgp.AppendBool(o, z.Ports[za0002].Default)
+					}
+				}
+			}
+		}
+		if (zb0001Mask & 0x2000) == 0 { // if not omitted
 			// string "lo"
 			o = append(o, 0xa2, 0x6c, 0x6f)
 			if z.Locality == nil {
@@ -1754,17 +1875,17 @@ func (z *Service) MarshalMsg(b []byte) (o []byte, err error) {
 				o = msgp.AppendString(o, z.Locality.Zone)
 			}
 		}
-		if (zb0001Mask & 0x2000) == 0 { // if not omitted
+		if (zb0001Mask & 0x4000) == 0 { // if not omitted
 			// string "cn"
 			o = append(o, 0xa2, 0x63, 0x6e)
 			o = msgp.AppendBool(o, z.ConnectNative)
 		}
-		if (zb0001Mask & 0x4000) == 0 { // if not omitted
+		if (zb0001Mask & 0x8000) == 0 { // if not omitted
 			// string "px"
 			o = append(o, 0xa2, 0x70, 0x78)
 			o = msgp.AppendBytes(o, z.Proxy)
 		}
-		if (zb0001Mask & 0x8000) == 0 { // if not omitted
+		if (zb0001Mask & 0x10000) == 0 { // if not omitted
 			// string "d"
 			o = append(o, 0xa1, 0x64)
 			o = msgp.AppendString(o, z.Destination)
@@ -1911,6 +2032,60 @@ func (z *Service) UnmarshalMsg(bts []byte) (o []byte, err error) {
 				err = msgp.WrapError(err, "EnableTagOverride")
 				return
 			}
+		case "ps":
+			var zb0004 uint32
+			zb0004, bts, err = msgp.ReadArrayHeaderBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Ports")
+				return
+			}
+			if cap(z.Ports) >= int(zb0004) {
+				z.Ports = (z.Ports)[:zb0004]
+			} else {
+				z.Ports = make([]NamedPort, zb0004)
+			}
+			for za0002 := range z.Ports {
+				var zb0005 uint32
+				zb0005, bts, err = msgp.ReadMapHeaderBytes(bts)
+				if err != nil {
+					err = msgp.WrapError(err, "Ports", za0002)
+					return
+				}
+				for zb0005 > 0 {
+					zb0005--
+					field, bts, err = msgp.ReadMapKeyZC(bts)
+					if err != nil {
+						err = msgp.WrapError(err, "Ports", za0002)
+						return
+					}
+					switch msgp.UnsafeString(field) {
+					case "n":
+						z.Ports[za0002].Name, bts, err = msgp.ReadStringBytes(bts)
+						if err != nil {
+							err = msgp.WrapError(err, "Ports", za0002, "Name")
+							return
+						}
+					case "p":
+						z.Ports[za0002].Port, bts, err = msgp.ReadIntBytes(bts)
+						if err != nil {
+							err = msgp.WrapError(err, "Ports", za0002, "Port")
+							return
+						}
+					case "d":
+						z.Ports[za0002].Default, bts, err = msgp.ReadBoolBytes(bts)
+						if err != nil {
+							err = msgp.WrapError(err, "Ports", za0002, "Default")
+							return
+						}
+					default:
+						bts, err = msgp.Skip(bts)
+						if err != nil {
+							err = msgp.WrapError(err, "Ports", za0002)
+							return
+						}
+					}
+				}
+			}
 		case "lo":
 			if msgp.IsNil(bts) {
 				bts, err = msgp.ReadNilBytes(bts)
@@ -1922,14 +2097,14 @@ func (z *Service) UnmarshalMsg(bts []byte) (o []byte, err error) {
 				if z.Locality == nil {
 					z.Locality = new(Locality)
 				}
-				var zb0004 uint32
-				zb0004, bts, err = msgp.ReadMapHeaderBytes(bts)
+				var zb0006 uint32
+				zb0006, bts, err = msgp.ReadMapHeaderBytes(bts)
 				if err != nil {
 					err = msgp.WrapError(err, "Locality")
 					return
 				}
-				for zb0004 > 0 {
-					zb0004--
+				for zb0006 > 0 {
+					zb0006--
 					field, bts, err = msgp.ReadMapKeyZC(bts)
 					if err != nil {
 						err = msgp.WrapError(err, "Locality")
@@ -2005,7 +2180,11 @@ func (z *Service) Msgsize() (s int) {
 	for za0001 := range z.Tags {
 		s += msgp.StringPrefixSize + len(z.Tags[za0001])
 	}
-	s += 2 + msgp.StringPrefixSize + len(z.Address) + 3 + z.TaggedAddresses.Msgsize() + 3 + z.Meta.Msgsize() + 2 + msgp.IntSize + 3 + msgp.StringPrefixSize + len(z.SocketPath) + 2 + 1 + 2 + msgp.IntSize + 2 + msgp.IntSize + 2 + msgp.BoolSize + 3
+	s += 2 + msgp.StringPrefixSize + len(z.Address) + 3 + z.TaggedAddresses.Msgsize() + 3 + z.Meta.Msgsize() + 2 + msgp.IntSize + 3 + msgp.StringPrefixSize + len(z.SocketPath) + 2 + 1 + 2 + msgp.IntSize + 2 + msgp.IntSize + 2 + msgp.BoolSize + 3 + msgp.ArrayHeaderSize
+	for za0002 := range z.Ports {
+		s += 1 + 2 + msgp.StringPrefixSize + len(z.Ports[za0002].Name) + 2 + msgp.IntSize + 2 + msgp.BoolSize
+	}
+	s += 3
 	if z.Locality == nil {
 		s += msgp.NilSize
 	} else {

@@ -55,9 +55,20 @@ func Module() store.Module {
 		},
 		Commands: []store.Command{
 			store.NewCommand(TypeChange, "peering.change", applyChange).WithFormat(4),
-			store.NewCommand(TypeImport, "peering.import", applyImport).WithFormat(4),
+			store.NewCommand(TypeImport, "peering.import", applyImport).WithFormat(4).
+				WithFieldsFormat(catalog.FormatNamedPorts),
 		},
 	}
+}
+
+// RequiredFormat implements store.Extended.
+func (i *Import) RequiredFormat() (format uint64) {
+	for _, u := range i.Services {
+		for _, in := range u.Put {
+			format = max(format, in.Service.RequiredFormat())
+		}
+	}
+	return format
 }
 
 // Get returns the peering with a name, or nil.

@@ -33,9 +33,21 @@ func Module() store.Module {
 	return store.Module{Name: "txn", Commands: []store.Command{
 		store.NewCommand(TypeApply, "txn.apply", applyTxn).WithFormat(2),
 		store.NewCommand(TypeScopedApply, "txn.apply-scoped", applyScopedTxn).WithFormat(5),
-		store.NewCommand(TypeStrictApply, "txn.apply-strict", applyStrictScopedTxn).WithFormat(6),
+		store.NewCommand(TypeStrictApply, "txn.apply-strict", applyStrictScopedTxn).WithFormat(6).
+			WithFieldsFormat(catalog.FormatNamedPorts),
 	}}
 }
+
+// RequiredFormat implements store.Extended.
+func (t *Txn) RequiredFormat() (format uint64) {
+	for _, o := range t.Ops {
+		format = max(format, o.Service.RequiredFormat())
+	}
+	return format
+}
+
+// RequiredFormat implements store.Extended.
+func (s *ScopedTxn) RequiredFormat() uint64 { return s.Txn.RequiredFormat() }
 
 // Result is an object that an operation returned; one field is set. Its value must not be changed.
 type Result struct {

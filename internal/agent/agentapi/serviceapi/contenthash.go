@@ -12,8 +12,9 @@ import (
 // contentHash returns a string that changes with the service. Clients store it and send it back, to ctl or Consul
 // agents.
 //
-// For all services but proxies it equals Consul's value: the hash of AgentService in the official client, which
-// includes type names, field names and empty fields. Source: that client's types, with their hash tags, and its tests.
+// For services without proxy settings or named ports it equals Consul's value: the hash of AgentService in the official
+// client, which includes type names, field names and empty fields. Source: that client's types, with their hash tags,
+// and its tests.
 func contentHash(s *local.Service) (string, error) {
 	type (
 		AgentWeights   struct{ Passing, Warning int }
@@ -65,6 +66,10 @@ func contentHash(s *local.Service) (string, error) {
 		text := string(b)
 		hashed.Proxy = &text
 	}
-	sum, err := hashstructure.Hash(hashed, nil)
+	var value any = hashed
+	if len(s.Ports) > 0 { // an empty field would change the hash of all other services
+		value = []any{hashed, s.Ports}
+	}
+	sum, err := hashstructure.Hash(value, nil)
 	return strconv.FormatUint(sum, 16), err
 }

@@ -51,6 +51,7 @@ type (
 		TaggedAddresses   catalog.Addresses
 		Meta              catalog.Labels
 		Port              int
+		Ports             []api.NamedPort
 		SocketPath        string
 		Weights           catalog.Weights
 		EnableTagOverride bool
@@ -404,8 +405,15 @@ func ValidNodeID(id string) bool {
 func (b *serviceBody) toService() (*catalog.Service, error) {
 	s := &catalog.Service{
 		Kind: b.Kind, ID: b.ID, Service: b.Service, Tags: b.Tags, Address: b.Address, TaggedAddresses: b.TaggedAddresses,
-		Meta: b.Meta, Port: b.Port, SocketPath: b.SocketPath, Weights: b.Weights, EnableTagOverride: b.EnableTagOverride,
+		Meta: b.Meta, SocketPath: b.SocketPath, Weights: b.Weights, EnableTagOverride: b.EnableTagOverride,
 		ConnectNative: b.Connect.Native, Locality: b.Locality,
+	}
+	var err error
+	if s.Port, err = api.DefaultPort(b.Port, b.Ports); err != nil {
+		return nil, failure.Wrap(failure.BadRequest, err)
+	}
+	for _, p := range b.Ports {
+		s.Ports = append(s.Ports, catalog.NamedPort(p))
 	}
 	fields, err := splitJSONObject(b.Proxy, "Proxy")
 	if err != nil || len(fields) == 0 {

@@ -161,6 +161,7 @@ type serviceInstance struct {
 	Address     string
 	Meta        catalog.Labels
 	Port        int
+	Ports       []catalog.NamedPort `json:",omitempty"`
 	Weights     catalog.Weights
 	CreateIndex uint64
 	ModifyIndex uint64
@@ -169,7 +170,7 @@ type serviceInstance struct {
 func newServiceInstance(s *catalog.Service) serviceInstance {
 	return serviceInstance{
 		Kind: s.Kind, ID: s.ID, Service: s.Service, Tags: s.Tags, Address: s.Address, Meta: s.Meta, Port: s.Port,
-		Weights: s.Weights, CreateIndex: s.CreateIndex, ModifyIndex: s.ModifyIndex,
+		Ports: s.Ports, Weights: s.Weights, CreateIndex: s.CreateIndex, ModifyIndex: s.ModifyIndex,
 	}
 }
 

@@ -75,8 +75,9 @@ type nodeService struct {
 	Address           string
 	TaggedAddresses   catalog.Addresses `json:",omitempty"`
 	Meta              catalog.Labels
-	Port              int    `json:",omitempty"`
-	SocketPath        string `json:",omitempty"`
+	Port              int                 `json:",omitempty"`
+	Ports             []catalog.NamedPort `json:",omitempty"`
+	SocketPath        string              `json:",omitempty"`
 	Weights           catalog.Weights
 	EnableTagOverride bool
 	Locality          *catalog.Locality `json:",omitempty" bexpr:"-"`
@@ -100,6 +101,7 @@ func newNodeService(s *catalog.Service) *nodeService {
 		Address:           s.Address,
 		Meta:              s.Meta,
 		Port:              s.Port,
+		Ports:             s.Ports,
 		Weights:           s.Weights,
 		EnableTagOverride: s.EnableTagOverride,
 		Locality:          s.Locality,
@@ -125,6 +127,7 @@ type serviceNode struct {
 	ServiceWeights           catalog.Weights
 	ServiceMeta              catalog.Labels
 	ServicePort              int
+	ServicePorts             []catalog.NamedPort `json:",omitempty"`
 	ServiceSocketPath        string
 	ServiceEnableTagOverride bool
 	ServiceProxy             proxyConfig
@@ -157,6 +160,7 @@ func newFlatInstanceRow(in catalog.Instance) *serviceNode {
 		ServiceWeights:           s.Weights,
 		ServiceMeta:              s.Meta,
 		ServicePort:              s.Port,
+		ServicePorts:             s.Ports,
 		ServiceEnableTagOverride: s.EnableTagOverride,
 		ServiceLocality:          s.Locality,
 		CreateIndex:              s.CreateIndex,
