@@ -175,6 +175,16 @@ func (c *Change) Record(object, format string, args ...any) error {
 	return c.sink.Flush() // the next change may be slow or fail
 }
 
+// RecordOnStderr is like Record, but prints the default text to stderr. It is for changes for which Consul prints
+// nothing.
+func (c *Change) RecordOnStderr(object, format string, args ...any) error {
+	if !c.out.IsPretty() {
+		return c.Record(object, format, args...)
+	}
+	fmt.Fprintf(c.f.Streams.Err, format+"\n", args...)
+	return nil
+}
+
 func (c *Change) describeTargetCluster() string {
 	if c.conn == nil {
 		return ""

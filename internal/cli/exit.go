@@ -129,14 +129,18 @@ func ExitCode(err error) int {
 	return ExitError
 }
 
-// comparisonKey marks commands whose exit code 1 means a difference.
+// comparisonKey marks commands whose exit code 1 is a result, such as a difference, rather than an error.
 const comparisonKey = "ctl.exit.comparison"
 
-// UseDiffExitCodes makes cmd exit 2 after errors that would otherwise exit 1, such as invalid flags, so that 1 always
-// means a difference, as with diff(1). For a difference, cmd returns ErrReported.
+// ReserveExitCodeOne makes cmd exit 2 after errors that would otherwise exit 1, such as invalid flags. To exit 1, cmd
+// returns ErrReported.
+func ReserveExitCodeOne(cmd *cobra.Command) { setAnnotation(cmd, comparisonKey, "true") }
+
+// UseDiffExitCodes gives cmd detailed exit codes and reserves 1 for a difference, as with diff(1). For a difference,
+// cmd returns ErrReported.
 func UseDiffExitCodes(cmd *cobra.Command) {
 	UseDetailedExitCodes(cmd)
-	cmd.Annotations[comparisonKey] = "true"
+	ReserveExitCodeOne(cmd)
 }
 
 // detailedKey marks commands whose exit codes are always detailed.

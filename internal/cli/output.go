@@ -175,15 +175,20 @@ type View[T any] struct {
 	Line func(w io.Writer, i int, row T)
 	// Empty is printed in the pretty format if there are no rows.
 	Empty string
+	// EmptyOnStderr prints Empty to stderr, for lists that scripts read line by line.
+	EmptyOnStderr bool
 	// NoHeader omits the header in the pretty format.
 	NoHeader bool
 	// Document makes JSON the pretty format.
 	Document bool
 	// JSON returns the JSON value of a row; nil uses the row itself.
 	JSON func(T) any
-	// Indent is the indentation of JSON; empty means four spaces.
+	// Indent is the indentation of JSON; empty means four spaces. Documents can also use NoIndent.
 	Indent string
 }
+
+// NoIndent is the value of View.Indent that writes a JSON document on one line.
+const NoIndent = "none"
 
 // WriteJSON writes v with the indentation all commands use.
 func WriteJSON(w io.Writer, v any) error { return iostreams.WriteJSON(w, v, "    ") }

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"errors"
+	"fmt"
 	"io"
 	"slices"
 	"strings"
@@ -39,6 +40,20 @@ func NoArguments(cmd *cobra.Command, args []string) error {
 		return Usagef(cmd, "Too many arguments (expected 0, got %d)", len(args))
 	}
 	return nil
+}
+
+// IgnoreArguments is the argument check of commands that accept only options, but whose Consul counterparts ignore
+// arguments. It prints a warning.
+func IgnoreArguments(cmd *cobra.Command, args []string) error {
+	if len(args) > 0 {
+		Warnf(cmd, "ignoring %s", Pluralize(len(args), "unexpected argument", "unexpected arguments"))
+	}
+	return nil
+}
+
+// Warnf prints a warning line to stderr.
+func Warnf(cmd *cobra.Command, format string, args ...any) {
+	fmt.Fprintf(cmd.ErrOrStderr(), "Warning: "+format+"\n", args...)
 }
 
 // Root returns the root command. version is run by -v and --version. Without a known command
@@ -160,7 +175,7 @@ func (f *Factory) Run(ctx context.Context, root *cobra.Command, args []string) i
 	if argv.IsCompletion(args) {
 		return f.runCompletion(ctx, root, args)
 	}
-	args = argv.MoveFlagsAfterCommand(root, argv.Rewrite(root, args))
+	args = argv.MoveFlagsAfterCommand(root, argv.JoinBoolValues(root, argv.Rewrite(root, args)))
 	if len(args) > 0 && (args[0] == "-v" || args[0] == "--version") {
 		args = args[:1] // ignore any command after it
 	}

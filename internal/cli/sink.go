@@ -128,8 +128,11 @@ func WriteTable[T any](w io.Writer, o *Output, v View[T], rows []T) error {
 }
 
 func indentOrDefault(s string) string {
-	if s == "" {
+	switch s {
+	case "":
 		return "    "
+	case NoIndent:
+		return ""
 	}
 	return s
 }
@@ -250,6 +253,8 @@ func (s *Sink[T]) Close() error {
 		err = s.table.Write(s.w)
 	case s.table != nil:
 		err = s.table.Write(s.w)
+	case s.format == formatPretty && s.n == 0 && s.v.EmptyOnStderr:
+		fmt.Fprintln(s.out.f.Streams.Err, s.v.Empty)
 	case s.format == formatPretty && s.n == 0 && s.v.Empty != "":
 		fmt.Fprintln(s.w, s.v.Empty)
 	}

@@ -11,6 +11,7 @@ package argv
 
 import (
 	"slices"
+	"strconv"
 	"strings"
 	"unicode/utf8"
 
@@ -70,6 +71,37 @@ func MoveFlagsAfterCommand(root *cobra.Command, args []string) []string {
 	return append(append(path, flags...), args[last+1:]...)
 }
 
+// separateValueKey marks boolean flags whose value can be the next argument.
+const separateValueKey = "ctl.argv.value"
+
+// AllowSeparateValue lets a boolean flag take its value from the next argument, as in `-passingonly true`. It is for
+// flags that Consul documents with a value.
+func AllowSeparateValue(flag *pflag.Flag) {
+	flag.Annotations = map[string][]string{separateValueKey: {"true"}}
+}
+
+func isSeparateBoolValue(flag *pflag.Flag, arg, next string) bool {
+	if flag == nil || flag.Annotations[separateValueKey] == nil || strings.Contains(arg, "=") {
+		return false
+	}
+	_, err := strconv.ParseBool(next)
+	return err == nil
+}
+
+// JoinBoolValues returns args with each separate value of a boolean flag joined to the flag by "=", which is the only
+// form that cobra accepts. args must have been rewritten.
+func JoinBoolValues(root *cobra.Command, args []string) []string {
+	out := make([]string, 0, len(args))
+	for _, t := range classifyArgs(root, args) {
+		if t.kind == boolValue {
+			out[len(out)-1] += "=" + t.text
+		} else {
+			out = append(out, t.text)
+		}
+	}
+	return out
+}
+
 // Prepare adds the help command, which cobra would only add while executing and which Rewrite
 // needs. The help flag takes no value, so Rewrite does not need it.
 func Prepare(root *cobra.Command) { root.InitDefaultHelpCmd() }
@@ -80,6 +112,7 @@ const (
 	command    tokenKind = iota // the name of a command on the path
 	flagName                    // a flag, with or without =value
 	flagValue                   // the value of the preceding flag
+	boolValue                   // the value of the preceding boolean flag; see AllowSeparateValue
 	positional                  // an argument, or anything after the end of the flags
 )
 
@@ -121,9 +154,14 @@ func classifyArgs(root *cobra.Command, args []string) []token {
 		}
 		text, flag := normalizeFlag(cmd, arg)
 		add(flagName, text)
-		if consumesNextArg(flag, arg) && i+1 < len(args) {
+		switch {
+		case i+1 == len(args):
+		case consumesNextArg(flag, arg):
 			i++
 			add(flagValue, args[i])
+		case isSeparateBoolValue(flag, arg, args[i+1]):
+			i++
+			add(boolValue, args[i])
 		}
 	}
 	return tokens
