@@ -31,7 +31,7 @@ ctl acl explain -token=SECRET key:write config/web`,
 		cli.Group("auth-method", "Manage auth methods", "ctl acl auth-method list\nctl acl auth-method read -name ci",
 			newAuthMethodWriteCommand(f, false), newAuthMethodWriteCommand(f, true), authMethods.newListCommand(f), authMethods.newReadCommand(f), authMethods.newDeleteCommand(f)),
 		cli.Group("binding-rule", "Manage binding rules for auth methods", "ctl acl binding-rule list\nctl acl binding-rule read -id 4b7c9a1e",
-			newBindingRuleWriteCommand(f, false), newBindingRuleWriteCommand(f, true), bindingRules.newListCommand(f), bindingRules.newReadCommand(f), bindingRules.newDeleteCommand(f)),
+			newBindingRuleWriteCommand(f, false), newBindingRuleWriteCommand(f, true), newBindingRuleListCommand(f), bindingRules.newReadCommand(f), bindingRules.newDeleteCommand(f)),
 		cli.Group("templated-policy", "Inspect the built-in templated policies", "ctl acl templated-policy list\nctl acl templated-policy read -name builtin/dns", newTemplateListCommand(f), newTemplateReadCommand(f), newTemplatePreviewCommand(f)),
 	)
 }
@@ -43,7 +43,15 @@ type resourceType[T any] struct {
 	id           func(*T) string
 	// writeText prints an object as text; meta adds its indexes and hash.
 	writeText func(w io.Writer, o *T, meta bool)
-	columns   []cli.Column[*T]
+	// writeListItem is like writeText for an object in a list. If it is nil, lists use writeText.
+	writeListItem func(w io.Writer, o *T, meta bool)
+	// blankLineAfterObject and blankLineAfterList end the text with an empty line, as in Consul.
+	blankLineAfterObject, blankLineAfterList bool
+	// listJSON returns the JSON form of an object in a list, if that has fewer fields than T.
+	listJSON func(*T) any
+	columns  []cli.Column[*T]
+	// builtInIDs maps the names that can be used instead of an ID to that ID.
+	builtInIDs map[string]string
 
 	listAll func(*api.ACL, *api.QueryOptions) ([]*T, *api.QueryMeta, error)
 	// byID and byName look up an object. byName is nil if the type has no names, and byID is nil if it has no IDs.
@@ -59,6 +67,9 @@ func (o *resourceType[T]) tableView() cli.View[*T] {
 func (o *resourceType[T]) printObject(out *cli.Output, v *T, showMeta bool) error {
 	return cli.ShowDocument(out, o.tableView(), v, []*T{v}, func(w io.Writer) error {
 		o.writeText(w, v, showMeta)
+		if o.blankLineAfterObject {
+			fmt.Fprintln(w)
+		}
 		return nil
 	})
 }
@@ -72,7 +83,7 @@ func (o *resourceType[T]) newListCommand(f *cli.Factory) *cobra.Command {
 		Use:     "list [options]",
 		Short:   "List all " + o.plural,
 		Example: "ctl acl " + strings.ReplaceAll(o.name, " ", "-") + " list",
-		Args:    cli.NoArguments,
+		Args:    cli.IgnoreArguments,
 	}
 	withMeta := addMetaFlag(cmd)
 	out, conn := f.Output(cmd), f.ConnectServer(cmd)
@@ -87,13 +98,8 @@ func (o *resourceType[T]) newListCommand(f *cli.Factory) *cobra.Command {
 			if err != nil {
 				err = cli.Failf("Failed to retrieve the %s: %w", o.plural, err)
 			}
-			return cli.Document[*T]{JSON: found, Rows: found, Text: func(w io.Writer) error {
-				for i, v := range found {
-					if i > 0 {
-						fmt.Fprintln(w)
-					}
-					o.writeText(w, v, *withMeta)
-				}
+			return cli.Document[*T]{JSON: o.listDocument(found), Rows: found, Text: func(w io.Writer) error {
+				o.writeList(w, found, *withMeta)
 				return nil
 			}}, meta, err
 		})
@@ -102,16 +108,50 @@ func (o *resourceType[T]) newListCommand(f *cli.Factory) *cobra.Command {
 	return cmd
 }
 
+// listDocument returns the JSON form of a list.
+func (o *resourceType[T]) listDocument(list []*T) any {
+	if o.listJSON == nil {
+		return list
+	}
+	items := make([]any, len(list))
+	for i, v := range list {
+		items[i] = o.listJSON(v)
+	}
+	return items
+}
+
+func (o *resourceType[T]) writeList(w io.Writer, list []*T, showMeta bool) {
+	for i, v := range list {
+		if o.writeListItem != nil {
+			o.writeListItem(w, v, showMeta)
+			continue
+		}
+		if i > 0 {
+			fmt.Fprintln(w)
+		}
+		o.writeText(w, v, showMeta)
+	}
+	if o.blankLineAfterList && len(list) > 0 {
+		fmt.Fprintln(w)
+	}
+}
+
 // selector contains the flags that select one object.
 type selector[T any] struct {
 	resource *resourceType[T]
 	id, name string
+	// deprecatedID is the value of -id if the ID flag has another name.
+	deprecatedID string
 }
 
 func (o *resourceType[T]) addSelectorFlags(cmd *cobra.Command) *selector[T] {
 	s := &selector[T]{resource: o}
 	if o.byID != nil {
 		cmd.Flags().StringVar(&s.id, cmp.Or(o.idFlag, "id"), "", "`ID` of the "+o.name+", or a unique ID prefix")
+	}
+	if o.idFlag != "" {
+		cmd.Flags().StringVar(&s.deprecatedID, "id", "", "deprecated name of -"+o.idFlag)
+		cmd.Flags().Lookup("id").Hidden = true
 	}
 	if o.byName != nil {
 		cmd.Flags().StringVar(&s.name, "name", "", "`NAME` of the "+o.name)
@@ -123,17 +163,16 @@ func (s *selector[T]) fetchSelected(cmd *cobra.Command, client *api.Client, q *a
 	o := s.resource
 	var found *T
 	var err error
+	s.id = cmp.Or(s.id, s.deprecatedID)
 	switch {
-	case s.id != "" && s.name != "":
-		return nil, cli.Usagef(cmd, "specify the %s by ID or by name, not both", o.name)
-	case s.name != "":
-		found, _, err = o.byName(client.ACL(), s.name, q)
 	case s.id != "":
-		id, resolveErr := s.resolveIDPrefix(client, q)
+		id, resolveErr := o.resolveID(client, s.id, q)
 		if resolveErr != nil {
 			return nil, resolveErr
 		}
 		found, _, err = o.byID(client.ACL(), id, q)
+	case s.name != "":
+		found, _, err = o.byName(client.ACL(), s.name, q)
 	case o.byID == nil:
 		return nil, cli.Usagef(cmd, "Must specify the -name parameter")
 	case o.byName == nil:
@@ -145,7 +184,7 @@ func (s *selector[T]) fetchSelected(cmd *cobra.Command, client *api.Client, q *a
 		return nil, cli.Failf("Error reading the %s: %w", o.name, err)
 	}
 	if found == nil {
-		return nil, cli.Failf("Error! Cannot find %s %q; run `ctl acl %s list` to see what exists", o.name, s.id+s.name, strings.ReplaceAll(o.name, " ", "-"))
+		return nil, cli.Failf("Error! Cannot find %s %q; run `ctl acl %s list` to see what exists", o.name, cmp.Or(s.id, s.name), strings.ReplaceAll(o.name, " ", "-"))
 	}
 	return found, nil
 }
@@ -153,33 +192,49 @@ func (s *selector[T]) fetchSelected(cmd *cobra.Command, client *api.Client, q *a
 // uuidLength is the length of a full ID.
 const uuidLength = 36
 
-// resolveIDPrefix expands the ID prefix in s.id to the one full ID that matches it.
-func (s *selector[T]) resolveIDPrefix(client *api.Client, q *api.QueryOptions) (string, error) {
-	if len(s.id) >= uuidLength {
-		return s.id, nil
+// resolveID returns the full ID for an ID, a unique ID prefix or the name of a built-in object.
+func (o *resourceType[T]) resolveID(client *api.Client, prefix string, q *api.QueryOptions) (string, error) {
+	if id, ok := o.builtInIDs[prefix]; ok {
+		return id, nil
 	}
-	found, _, err := s.resource.listAll(client.ACL(), q)
+	if len(prefix) >= uuidLength {
+		return prefix, nil
+	}
+	found, _, err := o.listAll(client.ACL(), q)
 	if err != nil {
-		return "", cli.Failf("Failed to retrieve the %s: %w", s.resource.plural, err)
+		return "", cli.Failf("Failed to retrieve the %s: %w", o.plural, err)
 	}
 	match := ""
 	for _, v := range found {
-		if id := s.resource.id(v); strings.HasPrefix(id, s.id) {
+		if id := o.id(v); strings.HasPrefix(id, prefix) {
 			if match != "" {
-				return "", cli.Failf("Error! Multiple %s match the ID prefix %q", s.resource.plural, s.id)
+				return "", cli.Failf("Error! Multiple %s match the ID prefix %q", o.plural, prefix)
 			}
 			match = id
 		}
 	}
 	if match == "" {
-		return "", cli.Failf("Error! No %s matches the ID prefix %q", s.resource.name, s.id)
+		return "", cli.Failf("Error! No %s matches the ID prefix %q", o.name, prefix)
 	}
 	return match, nil
 }
 
+// resolveLinkIDs replaces the ID prefixes in links with full IDs.
+func (o *resourceType[T]) resolveLinkIDs(client *api.Client, links []*api.ACLLink, q *api.QueryOptions) (err error) {
+	for _, l := range links {
+		if l.ID == "" {
+			continue
+		}
+		if l.ID, err = o.resolveID(client, l.ID, q); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
 func (o *resourceType[T]) newReadCommand(f *cli.Factory) *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "read [options]", Short: "Show the details of one " + o.name, Args: cli.NoArguments,
+		Use: "read [options]", Short: "Show the details of one " + o.name, Args: cli.IgnoreArguments,
 		Example: "ctl acl " + strings.ReplaceAll(o.name, " ", "-") + " read " + o.exampleSelectorFlag(),
 	}
 	meta, selected := addMetaFlag(cmd), o.addSelectorFlags(cmd)
@@ -207,7 +262,7 @@ func (o *resourceType[T]) exampleSelectorFlag() string {
 
 func (o *resourceType[T]) newDeleteCommand(f *cli.Factory) *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "delete [options]", Short: "Delete a " + o.name, Args: cli.NoArguments,
+		Use: "delete [options]", Short: "Delete a " + o.name, Args: cli.IgnoreArguments,
 		Example: "ctl acl " + strings.ReplaceAll(o.name, " ", "-") + " delete " + o.exampleSelectorFlag(),
 	}
 	selected := o.addSelectorFlags(cmd)
@@ -332,8 +387,8 @@ ctl acl explain -accessor-id 4b7c9a1e service:read web`,
 		if err != nil {
 			return err
 		}
-		if selected.id != "" {
-			if q.AccessorID, err = selected.resolveIDPrefix(consul, conn.QueryOptions(cmd.Context())); err != nil {
+		if id := cmp.Or(selected.id, selected.deprecatedID); id != "" {
+			if q.AccessorID, err = tokens.resolveID(consul, id, conn.QueryOptions(cmd.Context())); err != nil {
 				return err
 			}
 		}
@@ -379,7 +434,8 @@ func newSetAgentTokenCommand(f *cli.Factory) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "set-agent-token [options] TYPE TOKEN",
 		Short: "Set one of an agent's ACL tokens",
-		Long: `Set one of the agent's ACL tokens. TOKEN is the SecretID, and TYPE is one of:
+		Long: `Set one of the agent's ACL tokens. TOKEN is the SecretID, @FILE, or - for
+stdin. TYPE is one of:
 
   default      used for requests that have no token
   agent        used to update the agent's own catalog entry
@@ -393,7 +449,7 @@ The token is lost when the agent stops, unless acl.enable_token_persistence is
 set.`,
 		Example: "ctl acl set-agent-token agent SECRET",
 	}
-	conn := f.Connect(cmd)
+	conn := f.ConnectServer(cmd)
 	var change *cli.Change
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if len(args) != 2 {
@@ -412,10 +468,14 @@ set.`,
 		if !ok {
 			return cli.Usagef(cmd, "unknown token type %q", args[0])
 		}
+		secret, err := f.ReadData(args[1])
+		if err != nil {
+			return cli.Failf("Error reading the token: %w", err)
+		}
 		if ok, err := change.Begin("set the agent's %q token", args[0]); !ok || err != nil {
 			return err
 		}
-		if _, err := set(args[1], w); err != nil {
+		if _, err := set(strings.TrimSpace(string(secret)), w); err != nil {
 			return cli.Failf("Failed to set ACL token %q: %w", args[0], err)
 		}
 		return change.Printf("ACL token %q set successfully", args[0])

@@ -1,23 +1,38 @@
 package acl
 
 import (
+	"cmp"
 	"encoding/json"
 	"fmt"
 	"io"
 	"maps"
 	"slices"
-	"strconv"
 	"strings"
 
 	"github.com/ctl-sh/ctl/internal/cli"
+	"github.com/ctl-sh/ctl/internal/util/iostreams"
 	"github.com/hashicorp/consul/api"
 	"github.com/spf13/cobra"
 )
 
 var authMethods = &resourceType[api.ACLAuthMethod]{
 	name: "auth method", plural: "auth methods",
-	id:        func(m *api.ACLAuthMethod) string { return m.Name },
-	writeText: printAuthMethod,
+	id:                 func(m *api.ACLAuthMethod) string { return m.Name },
+	writeText:          printAuthMethod,
+	writeListItem:      printAuthMethodListItem,
+	blankLineAfterList: true,
+	listJSON: func(m *api.ACLAuthMethod) any {
+		return &api.ACLAuthMethodListEntry{
+			Name:          m.Name,
+			Type:          m.Type,
+			DisplayName:   m.DisplayName,
+			Description:   m.Description,
+			MaxTokenTTL:   m.MaxTokenTTL,
+			TokenLocality: m.TokenLocality,
+			CreateIndex:   m.CreateIndex,
+			ModifyIndex:   m.ModifyIndex,
+		}
+	},
 	columns: []cli.Column[*api.ACLAuthMethod]{
 		{Name: "Name", Value: func(m *api.ACLAuthMethod) string { return m.Name }},
 		{Name: "Type", Value: func(m *api.ACLAuthMethod) string { return m.Type }},
@@ -39,25 +54,36 @@ var authMethods = &resourceType[api.ACLAuthMethod]{
 }
 
 func printAuthMethod(w io.Writer, m *api.ACLAuthMethod, showMeta bool) {
-	ttl := ""
+	f := fieldWriter{w: w, width: authMethodWidth}
+	f.field("Name", m.Name)
+	f.field("Type", m.Type)
+	f.fieldIfSet("DisplayName", m.DisplayName)
+	f.field("Description", m.Description)
 	if m.MaxTokenTTL != 0 {
-		ttl = m.MaxTokenTTL.String()
+		f.field("MaxTokenTTL", m.MaxTokenTTL)
 	}
-	writeLabeledValues(w, "Name", m.Name, "Type", m.Type, labelIfSet("Display Name", m.DisplayName), m.DisplayName, "Description", m.Description,
-		labelIfSet("Max Token TTL", ttl), ttl, labelIfSet("Token Locality", m.TokenLocality), m.TokenLocality)
+	f.fieldIfSet("TokenLocality", m.TokenLocality)
 	if showMeta {
-		writeLabeledValues(w, "Create Index", strconv.FormatUint(m.CreateIndex, 10), "Modify Index", strconv.FormatUint(m.ModifyIndex, 10))
+		f.indexes(m.CreateIndex, m.ModifyIndex)
 	}
-	if len(m.Config) > 0 {
-		fmt.Fprintln(w, "Config:")
-		_ = cli.WriteJSON(w, m.Config) // w is a buffer
+	fmt.Fprintln(w, "Config:")
+	_ = iostreams.WriteJSON(w, m.Config, "  ") // w is a buffer
+}
+
+func printAuthMethodListItem(w io.Writer, m *api.ACLAuthMethod, showMeta bool) {
+	f := startListItem(w, m.Name)
+	f.field("Type", m.Type)
+	f.fieldIfSet("DisplayName", m.DisplayName)
+	f.field("Description", m.Description)
+	if showMeta {
+		f.indexes(m.CreateIndex, m.ModifyIndex)
 	}
 }
 
 // newAuthMethodWriteCommand returns `ctl acl auth-method create` or `update`.
 func newAuthMethodWriteCommand(f *cli.Factory, update bool) *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "create [options]", Short: "Create an auth method", Args: cli.NoArguments,
+		Use: "create [options]", Short: "Create an auth method", Args: cli.IgnoreArguments,
 		Long: `Create an auth method that lets clients log in with a JSON Web Token (type jwt)
 or a Kubernetes service account (type kubernetes). Pass the method's
 configuration as JSON with -config.`,
@@ -118,14 +144,8 @@ configuration as JSON with -config.`,
 				m = old
 			}
 		}
-		for flag, set := range map[string]func(){
-			"display-name": func() { m.DisplayName = *display }, "description": func() { m.Description = *description },
-			"max-token-ttl": func() { m.MaxTokenTTL = *ttl }, "token-locality": func() { m.TokenLocality = *locality },
-		} {
-			if flags.Changed(flag) {
-				set()
-			}
-		}
+		m.DisplayName, m.Description = cmp.Or(*display, m.DisplayName), cmp.Or(*description, m.Description)
+		m.MaxTokenTTL, m.TokenLocality = cmp.Or(*ttl, m.MaxTokenTTL), cmp.Or(*locality, m.TokenLocality)
 		if *config != "" {
 			data, err := f.ReadData(*config)
 			if err != nil {
@@ -162,8 +182,10 @@ configuration as JSON with -config.`,
 
 var bindingRules = &resourceType[api.ACLBindingRule]{
 	name: "binding rule", plural: "binding rules",
-	id:        func(r *api.ACLBindingRule) string { return r.ID },
-	writeText: printBindingRule,
+	id:                   func(r *api.ACLBindingRule) string { return r.ID },
+	writeText:            printBindingRule,
+	writeListItem:        printBindingRuleListItem,
+	blankLineAfterObject: true, blankLineAfterList: true,
 	columns: []cli.Column[*api.ACLBindingRule]{
 		{Name: "ID", Value: func(r *api.ACLBindingRule) string { return r.ID }},
 		{Name: "Method", Value: func(r *api.ACLBindingRule) string { return r.AuthMethod }},
@@ -179,20 +201,44 @@ var bindingRules = &resourceType[api.ACLBindingRule]{
 }
 
 func printBindingRule(w io.Writer, r *api.ACLBindingRule, showMeta bool) {
-	writeLabeledValues(w, "ID", r.ID, "AuthMethod", r.AuthMethod, "Description", r.Description, "BindType", string(r.BindType), "BindName", r.BindName)
+	f := fieldWriter{w: w, width: defaultWidth}
+	f.field("ID", r.ID)
+	writeBindingRuleDetails(f, r, showMeta)
+}
+
+func printBindingRuleListItem(w io.Writer, r *api.ACLBindingRule, showMeta bool) {
+	writeBindingRuleDetails(startListItem(w, r.ID), r, showMeta)
+}
+
+func writeBindingRuleDetails(f fieldWriter, r *api.ACLBindingRule, showMeta bool) {
+	f.field("AuthMethod", r.AuthMethod)
+	f.field("Description", r.Description)
+	f.field("BindType", r.BindType)
+	f.field("BindName", r.BindName)
 	if r.BindVars != nil && r.BindVars.Name != "" {
-		writeLabeledValues(w, "BindVars", "Name: "+r.BindVars.Name)
+		f.field("BindVars", "Name: "+r.BindVars.Name)
 	}
-	writeLabeledValues(w, "Selector", r.Selector)
+	f.field("Selector", r.Selector)
 	if showMeta {
-		writeLabeledValues(w, "Create Index", strconv.FormatUint(r.CreateIndex, 10), "Modify Index", strconv.FormatUint(r.ModifyIndex, 10))
+		f.indexes(r.CreateIndex, r.ModifyIndex)
 	}
+}
+
+func newBindingRuleListCommand(f *cli.Factory) *cobra.Command {
+	var method string
+	filtered := *bindingRules
+	filtered.listAll = func(a *api.ACL, q *api.QueryOptions) ([]*api.ACLBindingRule, *api.QueryMeta, error) {
+		return a.BindingRuleList(method, q)
+	}
+	cmd := filtered.newListCommand(f)
+	cmd.Flags().StringVar(&method, "method", "", "only list the binding rules of the auth method `NAME`")
+	return cmd
 }
 
 // newBindingRuleWriteCommand returns `ctl acl binding-rule create` or `update`.
 func newBindingRuleWriteCommand(f *cli.Factory, update bool) *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "create [options]", Short: "Create a binding rule", Args: cli.NoArguments,
+		Use: "create [options]", Short: "Create a binding rule", Args: cli.IgnoreArguments,
 		Long: `Create a binding rule. When a login matches the rule's selector, the rule grants
 permissions to the resulting token. The value of -bind-name can include login
 attributes, such as ${value.team} or ${serviceaccount.name}.`,
@@ -246,9 +292,11 @@ ctl acl binding-rule create -method ci -bind-name '${value.team}-ci'`,
 			}
 			r.ID, r.AuthMethod = old.ID, old.AuthMethod
 			if !*noMerge {
+				r.Description, r.BindName = cmp.Or(r.Description, old.Description), cmp.Or(r.BindName, old.BindName)
 				for flag, keep := range map[string]func(){
-					"bind-type": func() { r.BindType = old.BindType }, "bind-name": func() { r.BindName = old.BindName }, "bind-vars": func() { r.BindVars = old.BindVars },
-					"selector": func() { r.Selector = old.Selector }, "description": func() { r.Description = old.Description },
+					"bind-type": func() { r.BindType = old.BindType },
+					"bind-vars": func() { r.BindVars = old.BindVars },
+					"selector":  func() { r.Selector = old.Selector },
 				} {
 					if !flags.Changed(flag) {
 						keep()
@@ -279,7 +327,7 @@ var templateView = cli.View[api.ACLTemplatedPolicyResponse]{Columns: []cli.Colum
 }}
 
 func newTemplateListCommand(f *cli.Factory) *cobra.Command {
-	cmd := &cobra.Command{Use: "list [options]", Short: "List the templated policies", Args: cli.NoArguments, Example: "ctl acl templated-policy list"}
+	cmd := &cobra.Command{Use: "list [options]", Short: "List the templated policies", Args: cli.IgnoreArguments, Example: "ctl acl templated-policy list"}
 	out, conn := f.Output(cmd), f.ConnectServer(cmd)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		client, err := conn.Client()
@@ -290,13 +338,15 @@ func newTemplateListCommand(f *cli.Factory) *cobra.Command {
 		if err != nil {
 			return cli.Failf("Failed to retrieve the templated policies: %w", err)
 		}
-		return cli.ShowDocument(out, templateView, found, sortedTemplates(found), nil)
+		view := templateView
+		view.Line = func(w io.Writer, _ int, t api.ACLTemplatedPolicyResponse) { fmt.Fprintln(w, t.TemplateName) }
+		return cli.ShowDocument(out, view, found, sortedTemplates(found), nil)
 	}
 	return cmd
 }
 
 func newTemplateReadCommand(f *cli.Factory) *cobra.Command {
-	cmd := &cobra.Command{Use: "read [options]", Short: "Show the rules of a templated policy", Args: cli.NoArguments, Example: "ctl acl templated-policy read -name builtin/service"}
+	cmd := &cobra.Command{Use: "read [options]", Short: "Show the rules of a templated policy", Args: cli.IgnoreArguments, Example: "ctl acl templated-policy read -name builtin/service"}
 	name := cmd.Flags().String("name", "", "`NAME` of the templated policy")
 	out, conn := f.Output(cmd), f.ConnectServer(cmd)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
@@ -324,7 +374,7 @@ func newTemplateReadCommand(f *cli.Factory) *cobra.Command {
 
 func newTemplatePreviewCommand(f *cli.Factory) *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "preview [options]", Short: "Preview a templated policy with its variables filled in", Args: cli.NoArguments,
+		Use: "preview [options]", Short: "Preview a templated policy with its variables filled in", Args: cli.IgnoreArguments,
 		Example: "ctl acl templated-policy preview -name builtin/service -var name:web",
 	}
 	name := cmd.Flags().String("name", "", "`NAME` of the templated policy")

@@ -1,8 +1,7 @@
 package acl
 
 import (
-	"fmt"
-	"io"
+	"slices"
 	"strings"
 
 	"github.com/ctl-sh/ctl/internal/cli"
@@ -59,6 +58,9 @@ func (g *linkFlags) parseLinks(cmd *cobra.Command) (l aclLinks, err error) {
 	}
 	for _, text := range g.services {
 		name, datacenters, found := strings.Cut(text, ":")
+		if strings.Contains(datacenters, ":") {
+			return l, cli.Usagef(cmd, "invalid service identity %q; expected SERVICE or SERVICE:DC,...", text)
+		}
 		s := &api.ACLServiceIdentity{ServiceName: name}
 		if found {
 			s.Datacenters = strings.Split(datacenters, ",")
@@ -69,6 +71,9 @@ func (g *linkFlags) parseLinks(cmd *cobra.Command) (l aclLinks, err error) {
 		name, datacenter, found := strings.Cut(text, ":")
 		if !found || datacenter == "" {
 			return l, cli.Usagef(cmd, "node identity %q is missing the datacenter; for example, use %s:dc1", text, name)
+		}
+		if strings.Contains(datacenter, ":") {
+			return l, cli.Usagef(cmd, "invalid node identity %q; expected NODE:DC", text)
 		}
 		l.nodes = append(l.nodes, &api.ACLNodeIdentity{NodeName: name, Datacenter: datacenter})
 	}
@@ -105,59 +110,34 @@ func (l *aclLinks) isEmpty() bool {
 	return len(l.policies)+len(l.roles)+len(l.services)+len(l.nodes)+len(l.templates) == 0
 }
 
-func (l *aclLinks) writeText(w io.Writer) {
-	links := func(title string, list []*api.ACLLink) {
-		if len(list) > 0 {
-			fmt.Fprintln(w, title+":")
-			for _, x := range list {
-				fmt.Fprintf(w, "   %s - %s\n", x.ID, x.Name)
-			}
-		}
+// resolveIDs replaces policy and role ID prefixes with full IDs.
+func (l *aclLinks) resolveIDs(client *api.Client, q *api.QueryOptions) error {
+	if err := policies.resolveLinkIDs(client, l.policies, q); err != nil {
+		return err
 	}
-	links("Policies", l.policies)
-	links("Roles", l.roles)
-	if len(l.services) > 0 {
-		fmt.Fprintln(w, "Service Identities:")
-		for _, s := range l.services {
-			where := "all"
-			if len(s.Datacenters) > 0 {
-				where = strings.Join(s.Datacenters, ", ")
-			}
-			fmt.Fprintf(w, "   %s (Datacenters: %s)\n", s.ServiceName, where)
-		}
-	}
-	if len(l.nodes) > 0 {
-		fmt.Fprintln(w, "Node Identities:")
-		for _, n := range l.nodes {
-			fmt.Fprintf(w, "   %s (Datacenter: %s)\n", n.NodeName, n.Datacenter)
-		}
-	}
-	if len(l.templates) > 0 {
-		fmt.Fprintln(w, "Templated Policies:")
-		for _, t := range l.templates {
-			variable := ""
-			if t.TemplateVariables != nil && t.TemplateVariables.Name != "" {
-				variable = " (Name: " + t.TemplateVariables.Name + ")"
-			}
-			fmt.Fprintf(w, "   %s%s\n", t.TemplateName, variable)
-		}
-	}
+	return roles.resolveLinkIDs(client, l.roles, q)
 }
 
-// writeLabeledValues writes aligned label and value pairs, skipping those with an empty label.
-func writeLabeledValues(w io.Writer, pairs ...string) {
-	const width = 18
-	for i := 0; i+1 < len(pairs); i += 2 {
-		if pairs[i] != "" {
-			fmt.Fprintf(w, "%-*s%s\n", width, pairs[i]+":", pairs[i+1])
+// addNodeIdentities returns old with the additions that it does not contain yet.
+func addNodeIdentities(old, additions []*api.ACLNodeIdentity) []*api.ACLNodeIdentity {
+	for _, add := range additions {
+		if !slices.ContainsFunc(old, func(n *api.ACLNodeIdentity) bool { return *n == *add }) {
+			old = append(old, add)
 		}
 	}
+	return old
 }
 
-// labelIfSet returns label, or "" if value is empty, so that writeLabeledValues omits the field.
-func labelIfSet(label, value string) string {
-	if value == "" {
-		return ""
+// addServiceIdentities returns old with additions. An addition replaces the identity of the same service, and thus its
+// datacenters.
+func addServiceIdentities(old, additions []*api.ACLServiceIdentity) []*api.ACLServiceIdentity {
+	for _, add := range additions {
+		sameService := func(s *api.ACLServiceIdentity) bool { return s.ServiceName == add.ServiceName }
+		if i := slices.IndexFunc(old, sameService); i >= 0 {
+			old[i] = add
+		} else {
+			old = append(old, add)
+		}
 	}
-	return label
+	return old
 }

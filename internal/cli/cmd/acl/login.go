@@ -5,9 +5,11 @@ import (
 	"strings"
 
 	"github.com/ctl-sh/ctl/internal/cli"
+	"github.com/ctl-sh/ctl/internal/util/failure"
 	"github.com/ctl-sh/ctl/internal/util/outfile"
 	"github.com/hashicorp/consul/api"
 	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
 )
 
 // NewLoginCommand returns `ctl login`.
@@ -23,10 +25,16 @@ job's JWT, for an ACL token. The new token's SecretID is written to a file.`,
 	_ = flags.String("type", "", "auth method type (optional)")
 	bearer := flags.String("bearer-token-file", "", "`FILE` that contains the bearer token")
 	sink := flags.String("token-sink-file", "", "`FILE` to write the new token's SecretID to")
-	meta := flags.StringToString("meta", nil, "metadata to add to the token description, as `NAME=VALUE`; can be repeated")
+	var meta cli.KeyValues
+	flags.Var(&meta, "meta", "metadata to add to the token description, as `NAME=VALUE`; can be repeated")
+	usesAWS := addAWSLoginFlags(flags)
 	conn := f.ConnectServer(cmd)
 	var change *cli.Change
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
+		if usesAWS() {
+			return cli.FailKindf(failure.Unsupported, "the -aws-* flags require the aws-iam auth method, which is not "+
+				"supported; use a jwt or kubernetes auth method with -bearer-token-file")
+		}
 		for _, flag := range []struct{ name, value string }{{"method", *method}, {"token-sink-file", *sink}, {"bearer-token-file", *bearer}} {
 			if flag.value == "" {
 				return cli.Usagef(cmd, "Missing required '-%s' flag", flag.name)
@@ -47,7 +55,7 @@ job's JWT, for an ACL token. The new token's SecretID is written to a file.`,
 		if ok, err := change.Begin("create a token with the auth method %s", *method); !ok || err != nil {
 			return err
 		}
-		t, _, err := client.ACL().Login(&api.ACLLoginParams{AuthMethod: *method, BearerToken: token, Meta: *meta}, conn.WriteOptions(cmd.Context()))
+		t, _, err := client.ACL().Login(&api.ACLLoginParams{AuthMethod: *method, BearerToken: token, Meta: meta}, conn.WriteOptions(cmd.Context()))
 		if err != nil {
 			return cli.Failf("Error logging in: %w", err)
 		}
@@ -58,6 +66,26 @@ job's JWT, for an ACL token. The new token's SecretID is written to a file.`,
 	}
 	change = f.Change(cmd, conn)
 	return cmd
+}
+
+// addAWSLoginFlags adds Consul's flags for the aws-iam auth method as hidden flags. The returned function reports
+// whether any of them has a value.
+func addAWSLoginFlags(flags *pflag.FlagSet) (used func() bool) {
+	aws := pflag.NewFlagSet("", pflag.ContinueOnError)
+	for _, name := range []string{"auto-bearer-token", "include-entity"} {
+		aws.Bool("aws-"+name, false, "not supported")
+	}
+	for _, name := range []string{
+		"access-key-id", "region", "secret-access-key", "server-id-header-value", "session-token", "sts-endpoint",
+	} {
+		aws.String("aws-"+name, "", "not supported")
+	}
+	aws.VisitAll(func(f *pflag.Flag) { f.Hidden = true })
+	flags.AddFlagSet(aws)
+	return func() (used bool) {
+		aws.VisitAll(func(f *pflag.Flag) { used = used || f.Value.String() != f.DefValue })
+		return used
+	}
 }
 
 // NewLogoutCommand returns `ctl logout`.

@@ -3,7 +3,6 @@ package acl
 import (
 	"fmt"
 	"io"
-	"strconv"
 	"strings"
 
 	"github.com/ctl-sh/ctl/internal/cli"
@@ -13,8 +12,20 @@ import (
 
 var policies = &resourceType[api.ACLPolicy]{
 	name: "policy", plural: "policies",
-	id:        func(p *api.ACLPolicy) string { return p.ID },
-	writeText: printPolicy,
+	id:                 func(p *api.ACLPolicy) string { return p.ID },
+	writeText:          printPolicy,
+	writeListItem:      printPolicyListItem,
+	blankLineAfterList: true,
+	listJSON: func(p *api.ACLPolicy) any {
+		return struct {
+			*api.ACLPolicy
+			Rules string `json:",omitempty"` // lists have no rules
+		}{ACLPolicy: p}
+	},
+	builtInIDs: map[string]string{
+		"global-management":        "00000000-0000-0000-0000-000000000001",
+		"builtin/global-read-only": "00000000-0000-0000-0000-000000000002",
+	},
 	columns: []cli.Column[*api.ACLPolicy]{
 		{Name: "Name", Value: func(p *api.ACLPolicy) string { return p.Name }},
 		{Name: "ID", Value: func(p *api.ACLPolicy) string { return p.ID }},
@@ -37,19 +48,31 @@ var policies = &resourceType[api.ACLPolicy]{
 }
 
 func printPolicy(w io.Writer, p *api.ACLPolicy, showMeta bool) {
-	writeLabeledValues(w, "ID", p.ID, "Name", p.Name, "Description", p.Description, "Datacenters", strings.Join(p.Datacenters, ", "))
+	f := fieldWriter{w: w, width: defaultWidth}
+	f.field("ID", p.ID)
+	f.field("Name", p.Name)
+	writePolicyDetails(f, p, showMeta)
+	fmt.Fprintf(w, "Rules:\n%s\n", p.Rules)
+}
+
+func printPolicyListItem(w io.Writer, p *api.ACLPolicy, showMeta bool) {
+	f := startListItem(w, p.Name)
+	f.field("ID", p.ID)
+	writePolicyDetails(f, p, showMeta)
+}
+
+func writePolicyDetails(f fieldWriter, p *api.ACLPolicy, showMeta bool) {
+	f.field("Description", p.Description)
+	f.field("Datacenters", strings.Join(p.Datacenters, ", "))
 	if showMeta {
-		writeLabeledValues(w, "Hash", fmt.Sprintf("%x", p.Hash), "Create Index", strconv.FormatUint(p.CreateIndex, 10), "Modify Index", strconv.FormatUint(p.ModifyIndex, 10))
-	}
-	if p.Rules != "" {
-		fmt.Fprintf(w, "Rules:\n%s\n", strings.TrimSuffix(p.Rules, "\n"))
+		f.hashAndIndexes(p.Hash, p.CreateIndex, p.ModifyIndex)
 	}
 }
 
 // newPolicyWriteCommand returns `ctl acl policy create` or `update`.
 func newPolicyWriteCommand(f *cli.Factory, update bool) *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "create [options]", Short: "Create a policy", Args: cli.NoArguments,
+		Use: "create [options]", Short: "Create a policy", Args: cli.IgnoreArguments,
 		Long: `Create a policy. Write the rules in HCL or JSON, and pass them inline, as @FILE,
 or as - for stdin. Invalid rules are rejected with the line number of the error.`,
 		Example: `ctl acl policy create -name deploy -rules @deploy.hcl

@@ -1,9 +1,8 @@
 package acl
 
 import (
-	"fmt"
+	"cmp"
 	"io"
-	"strconv"
 
 	"github.com/ctl-sh/ctl/internal/cli"
 	"github.com/hashicorp/consul/api"
@@ -12,8 +11,10 @@ import (
 
 var roles = &resourceType[api.ACLRole]{
 	name: "role", plural: "roles",
-	id:        func(r *api.ACLRole) string { return r.ID },
-	writeText: printRole,
+	id:                   func(r *api.ACLRole) string { return r.ID },
+	writeText:            printRole,
+	writeListItem:        printRoleListItem,
+	blankLineAfterObject: true, blankLineAfterList: true,
 	columns: []cli.Column[*api.ACLRole]{
 		{Name: "Name", Value: func(r *api.ACLRole) string { return r.Name }},
 		{Name: "ID", Value: func(r *api.ACLRole) string { return r.ID }},
@@ -26,18 +27,35 @@ var roles = &resourceType[api.ACLRole]{
 	deleteByID: (*api.ACL).RoleDelete,
 }
 
+func roleLinks(r *api.ACLRole) *aclLinks {
+	return &aclLinks{r.Policies, nil, r.ServiceIdentities, r.NodeIdentities, r.TemplatedPolicies}
+}
+
 func printRole(w io.Writer, r *api.ACLRole, showMeta bool) {
-	writeLabeledValues(w, "ID", r.ID, "Name", r.Name, "Description", r.Description)
+	f := fieldWriter{w: w, width: defaultWidth}
+	f.field("ID", r.ID)
+	f.field("Name", r.Name)
+	writeRoleDetails(f, r, showMeta)
+}
+
+func printRoleListItem(w io.Writer, r *api.ACLRole, showMeta bool) {
+	f := startListItem(w, r.Name)
+	f.field("ID", r.ID)
+	writeRoleDetails(f, r, showMeta)
+}
+
+func writeRoleDetails(f fieldWriter, r *api.ACLRole, showMeta bool) {
+	f.field("Description", r.Description)
 	if showMeta {
-		writeLabeledValues(w, "Hash", fmt.Sprintf("%x", r.Hash), "Create Index", strconv.FormatUint(r.CreateIndex, 10), "Modify Index", strconv.FormatUint(r.ModifyIndex, 10))
+		f.hashAndIndexes(r.Hash, r.CreateIndex, r.ModifyIndex)
 	}
-	(&aclLinks{policies: r.Policies, services: r.ServiceIdentities, nodes: r.NodeIdentities, templates: r.TemplatedPolicies}).writeText(w)
+	f.links(roleLinks(r))
 }
 
 // newRoleWriteCommand returns `ctl acl role create` or `update`.
 func newRoleWriteCommand(f *cli.Factory, update bool) *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "create [options]", Short: "Create a role", Args: cli.NoArguments,
+		Use: "create [options]", Short: "Create a role", Args: cli.IgnoreArguments,
 		Example: "ctl acl role create -name ops -policy-name deploy -policy-name restart",
 	}
 	flags := cmd.Flags()
@@ -70,8 +88,15 @@ description is also cleared unless you pass -description.`
 		if !update && *name == "" {
 			return cli.Usagef(cmd, "Missing required '-name' flag")
 		}
+		if !update && l.isEmpty() {
+			return cli.Usagef(cmd, "a role requires at least one -policy-name, -policy-id, -service-identity, "+
+				"-node-identity or -templated-policy")
+		}
 		client, err := conn.Client()
 		if err != nil {
+			return err
+		}
+		if err := l.resolveIDs(client, conn.QueryOptions(cmd.Context())); err != nil {
 			return err
 		}
 		if ok, err := change.Begin("write the role %s", *name); !ok || err != nil {
@@ -81,10 +106,7 @@ description is also cleared unless you pass -description.`
 		write := client.ACL().RoleCreate
 		if update {
 			write = client.ACL().RoleUpdate
-			s := &selector[api.ACLRole]{resource: roles, id: id}
-			if id == "" {
-				s.name = *name
-			}
+			s := &selector[api.ACLRole]{resource: roles, id: id, name: *name}
 			old, err := s.fetchSelected(cmd, client, conn.QueryOptions(cmd.Context()))
 			if err != nil {
 				return err
@@ -96,11 +118,9 @@ description is also cleared unless you pass -description.`
 				r.Name = *name
 			}
 		}
-		if flags.Changed("description") {
-			r.Description = *description
-		}
-		r.Policies, r.ServiceIdentities = append(r.Policies, l.policies...), append(r.ServiceIdentities, l.services...)
-		r.NodeIdentities, r.TemplatedPolicies = append(r.NodeIdentities, l.nodes...), append(r.TemplatedPolicies, l.templates...)
+		r.Description = cmp.Or(*description, r.Description)
+		r.Policies, r.ServiceIdentities = append(r.Policies, l.policies...), addServiceIdentities(r.ServiceIdentities, l.services)
+		r.NodeIdentities, r.TemplatedPolicies = addNodeIdentities(r.NodeIdentities, l.nodes), append(r.TemplatedPolicies, l.templates...)
 		written, _, err := write(r, conn.WriteOptions(cmd.Context()))
 		if err != nil {
 			return cli.Failf("Failed to write the role: %w", err)

@@ -1,6 +1,7 @@
 package acl
 
 import (
+	"cmp"
 	"fmt"
 	"io"
 	"strconv"
@@ -14,8 +15,10 @@ import (
 
 var tokens = &resourceType[api.ACLToken]{
 	name: "token", plural: "tokens", idFlag: "accessor-id",
-	id:        func(t *api.ACLToken) string { return t.AccessorID },
-	writeText: printToken,
+	id:                   func(t *api.ACLToken) string { return t.AccessorID },
+	writeText:            printToken,
+	blankLineAfterObject: true, blankLineAfterList: true,
+	builtInIDs: map[string]string{"anonymous": "00000000-0000-0000-0000-000000000002"},
 	columns: []cli.Column[*api.ACLToken]{
 		{Name: "AccessorID", Value: func(t *api.ACLToken) string { return t.AccessorID }},
 		{Name: "Description", Value: func(t *api.ACLToken) string { return t.Description }},
@@ -60,19 +63,30 @@ func tokenLinks(t *api.ACLToken) *aclLinks {
 	return &aclLinks{t.Policies, t.Roles, t.ServiceIdentities, t.NodeIdentities, t.TemplatedPolicies}
 }
 
-func printToken(w io.Writer, t *api.ACLToken, showMeta bool) {
-	expires := formatOptionalTime(t.ExpirationTime)
-	writeLabeledValues(w, "AccessorID", t.AccessorID, "SecretID", t.SecretID, "Description", t.Description, "Local", strconv.FormatBool(t.Local),
-		labelIfSet("Auth Method", t.AuthMethod), t.AuthMethod, "Create Time", t.CreateTime.String(), labelIfSet("Expiration Time", expires), expires)
-	if showMeta {
-		writeLabeledValues(w, "Hash", fmt.Sprintf("%x", t.Hash), "Create Index", strconv.FormatUint(t.CreateIndex, 10), "Modify Index", strconv.FormatUint(t.ModifyIndex, 10))
+func writeTokenFields(w io.Writer, t *api.ACLToken, showMeta bool) {
+	f := fieldWriter{w: w, width: tokenWidth}
+	f.field("AccessorID", t.AccessorID)
+	f.field("SecretID", t.SecretID)
+	f.field("Description", t.Description)
+	f.field("Local", t.Local)
+	if t.AuthMethod != "" {
+		f.field("Auth Method", fmt.Sprintf("%s (Namespace: %s)", t.AuthMethod, t.AuthMethodNamespace))
 	}
-	tokenLinks(t).writeText(w)
+	f.field("Create Time", t.CreateTime)
+	f.fieldIfSet("Expiration Time", formatOptionalTime(t.ExpirationTime))
+	if showMeta {
+		f.hashAndIndexes(t.Hash, t.CreateIndex, t.ModifyIndex)
+	}
+}
+
+func printToken(w io.Writer, t *api.ACLToken, showMeta bool) {
+	writeTokenFields(w, t, showMeta)
+	fieldWriter{w: w}.links(tokenLinks(t))
 }
 
 func newTokenCreateCommand(f *cli.Factory) *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "create [options]", Short: "Create a token", Args: cli.NoArguments,
+		Use: "create [options]", Short: "Create a token", Args: cli.IgnoreArguments,
 		Example: "ctl acl token create -description 'deploys' -policy-name deploy\nctl acl token create -service-identity web\nctl acl token create -node-identity n1:dc1",
 	}
 	var t api.ACLToken
@@ -98,6 +112,9 @@ func newTokenCreateCommand(f *cli.Factory) *cobra.Command {
 		if err != nil {
 			return err
 		}
+		if err := l.resolveIDs(client, conn.QueryOptions(cmd.Context())); err != nil {
+			return err
+		}
 		if ok, err := change.Begin("create a token"); !ok || err != nil {
 			return err
 		}
@@ -115,7 +132,7 @@ func newTokenCreateCommand(f *cli.Factory) *cobra.Command {
 
 func newTokenUpdateCommand(f *cli.Factory) *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "update [options]", Short: "Update a token", Args: cli.NoArguments,
+		Use: "update [options]", Short: "Update a token", Args: cli.IgnoreArguments,
 		Long: `Update a token. If you specify policies, they replace all of the token's current
 policies. Roles and identities work the same way. To add without replacing, use
 the -append-* flags.`,
@@ -123,16 +140,12 @@ the -append-* flags.`,
 	}
 	selected := tokens.addSelectorFlags(cmd)
 	description := cmd.Flags().String("description", "", "new `DESCRIPTION` of the token")
-	replace, add := addLinkFlags(cmd, "", true), addLinkFlags(cmd, "append-", true)
+	linkFlags := addTokenUpdateFlags(cmd)
 	meta, conn := addMetaFlag(cmd), f.ConnectServer(cmd)
 	var change *cli.Change
 	var out *cli.Output
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
-		replacements, err := replace.parseLinks(cmd)
-		if err != nil {
-			return err
-		}
-		additions, err := add.parseLinks(cmd)
+		replacements, additions, err := linkFlags.parse(cmd)
 		if err != nil {
 			return err
 		}
@@ -144,14 +157,18 @@ the -append-* flags.`,
 		if err != nil {
 			return err
 		}
+		for _, l := range []aclLinks{replacements, additions} {
+			if err := l.resolveIDs(client, conn.QueryOptions(cmd.Context())); err != nil {
+				return err
+			}
+		}
 		if ok, err := change.Begin("update a token"); !ok || err != nil {
 			return err
 		}
-		if cmd.Flags().Changed("description") {
-			t.Description = *description
-		}
+		t.Description = cmp.Or(*description, t.Description)
 		t.Policies, t.Roles = mergeLinks(t.Policies, replacements.policies, additions.policies), mergeLinks(t.Roles, replacements.roles, additions.roles)
-		t.ServiceIdentities, t.NodeIdentities = mergeLinks(t.ServiceIdentities, replacements.services, additions.services), mergeLinks(t.NodeIdentities, replacements.nodes, additions.nodes)
+		t.ServiceIdentities = addServiceIdentities(mergeLinks(t.ServiceIdentities, replacements.services, nil), additions.services)
+		t.NodeIdentities = addNodeIdentities(mergeLinks(t.NodeIdentities, replacements.nodes, nil), additions.nodes)
 		t.TemplatedPolicies = mergeLinks(t.TemplatedPolicies, replacements.templates, additions.templates)
 		updated, _, err := client.ACL().TokenUpdate(t, conn.WriteOptions(cmd.Context()))
 		if err != nil {
@@ -164,6 +181,56 @@ the -append-* flags.`,
 	return cmd
 }
 
+// tokenUpdateFlags contains the flags that replace a token's links or add to them.
+type tokenUpdateFlags struct {
+	replace, add *linkFlags
+	// The deprecated -merge-* flags make the replacing flags add instead.
+	mergePolicies, mergeRoles, mergeServices, mergeNodes bool
+}
+
+func addTokenUpdateFlags(cmd *cobra.Command) *tokenUpdateFlags {
+	u := &tokenUpdateFlags{replace: addLinkFlags(cmd, "", true), add: addLinkFlags(cmd, "append-", true)}
+	for name, value := range map[string]*bool{
+		"merge-policies":           &u.mergePolicies,
+		"merge-roles":              &u.mergeRoles,
+		"merge-service-identities": &u.mergeServices,
+		"merge-node-identities":    &u.mergeNodes,
+	} {
+		cmd.Flags().BoolVar(value, name, false, "deprecated; use the -append-* flags")
+		cmd.Flags().Lookup(name).Hidden = true
+	}
+	return u
+}
+
+func (u *tokenUpdateFlags) parse(cmd *cobra.Command) (replace, add aclLinks, err error) {
+	if u.replace.template == "" && u.add.template != "" { // -var also applies to -append-templated-policy
+		u.add.vars, u.replace.vars = append(u.add.vars, u.replace.vars...), nil
+	}
+	if replace, err = u.replace.parseLinks(cmd); err != nil {
+		return replace, add, err
+	}
+	if add, err = u.add.parseLinks(cmd); err != nil {
+		return replace, add, err
+	}
+	return replace, add, cmp.Or(
+		applyMergeFlag(cmd, "policies", u.mergePolicies, &replace.policies, &add.policies),
+		applyMergeFlag(cmd, "roles", u.mergeRoles, &replace.roles, &add.roles),
+		applyMergeFlag(cmd, "service identities", u.mergeServices, &replace.services, &add.services),
+		applyMergeFlag(cmd, "node identities", u.mergeNodes, &replace.nodes, &add.nodes),
+	)
+}
+
+// applyMergeFlag turns replacements into additions if merge is true. Otherwise it fails if there are both.
+func applyMergeFlag[T any](cmd *cobra.Command, plural string, merge bool, replacements, additions *[]T) error {
+	switch {
+	case merge:
+		*replacements, *additions = nil, append(*replacements, *additions...)
+	case len(*replacements) > 0 && len(*additions) > 0:
+		return cli.Usagef(cmd, "cannot both replace and append %s; use either the -append-* flags or the others", plural)
+	}
+	return nil
+}
+
 // mergeLinks appends additions to replacements, or to old if there are no replacements.
 func mergeLinks[T any](old, replacements, additions []T) []T {
 	if len(replacements) > 0 {
@@ -174,7 +241,7 @@ func mergeLinks[T any](old, replacements, additions []T) []T {
 
 func newTokenCloneCommand(f *cli.Factory) *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "clone [options]", Short: "Create a token with the same permissions as another", Args: cli.NoArguments,
+		Use: "clone [options]", Short: "Create a token with the same permissions as another", Args: cli.IgnoreArguments,
 		Example: "ctl acl token clone -accessor-id 4b7c9a1e -description 'second web server'",
 	}
 	selected := tokens.addSelectorFlags(cmd)
@@ -207,7 +274,7 @@ func newTokenCloneCommand(f *cli.Factory) *cobra.Command {
 
 func newTokenReadCommand(f *cli.Factory) *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "read [options]", Short: "Show the details of a token", Args: cli.NoArguments,
+		Use: "read [options]", Short: "Show the details of a token", Args: cli.IgnoreArguments,
 		Example: "ctl acl token read -self\nctl acl token read -accessor-id 4b7c9a1e -expanded",
 	}
 	selected := tokens.addSelectorFlags(cmd)
@@ -236,12 +303,7 @@ func newTokenReadCommand(f *cli.Factory) *cobra.Command {
 			return cli.Failf("Error reading token: %w", err)
 		}
 		return cli.ShowDocument(out, tokens.tableView(), e, []*api.ACLToken{&e.ACLToken}, func(w io.Writer) error {
-			printToken(w, &e.ACLToken, *meta)
-			fmt.Fprintf(w, "\nAgent default policy: %s\n", e.AgentACLDefaultPolicy)
-			for _, p := range e.ExpandedPolicies {
-				fmt.Fprintln(w)
-				printPolicy(w, &p, *meta)
-			}
+			expandedTokenWriter{w, e}.write(*meta)
 			return nil
 		})
 	}
