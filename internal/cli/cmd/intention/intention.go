@@ -11,11 +11,13 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"text/tabwriter"
 	"time"
 
 	"github.com/ctl-sh/ctl/internal/api/client"
 	"github.com/ctl-sh/ctl/internal/cli"
 	"github.com/ctl-sh/ctl/internal/cli/agentconn"
+	"github.com/ctl-sh/ctl/internal/util/iostreams"
 	"github.com/hashicorp/consul/api"
 	"github.com/spf13/cobra"
 )
@@ -30,13 +32,16 @@ ctl intention check web db`,
 }
 
 var intentionView = cli.View[*api.Intention]{
-	Empty: "There are no intentions.",
+	Empty:         "There are no intentions.",
+	EmptyOnStderr: true,
 	Columns: []cli.Column[*api.Intention]{
 		{Name: "ID", Value: func(i *api.Intention) string { return i.ID }},
-		{Name: "Source", Value: formatSource},
-		{Name: "Action", Value: formatActionOrPermissionCount},
+		{Name: "Source", Value: (*api.Intention).SourceString},
+		{Name: "Action", Value: func(i *api.Intention) string { return string(i.Action) }},
 		{Name: "Destination", Value: (*api.Intention).DestinationString},
 		{Name: "Precedence", Value: func(i *api.Intention) string { return strconv.Itoa(i.Precedence) }},
+		{Name: "Peer", Wide: true, Value: func(i *api.Intention) string { return i.SourcePeer }},
+		{Name: "Permissions", Wide: true, Value: func(i *api.Intention) string { return strconv.Itoa(len(i.Permissions)) }},
 		{Name: "Description", Wide: true, Value: func(i *api.Intention) string { return i.Description }},
 	},
 	Name: sourceAndDestination,
@@ -55,14 +60,6 @@ func sourceAndDestination(i *api.Intention) string {
 	return formatSource(i) + " => " + i.DestinationString()
 }
 
-// formatActionOrPermissionCount returns the intention's action, or the number of its permissions if it has any.
-func formatActionOrPermissionCount(i *api.Intention) string {
-	if n := len(i.Permissions); n > 0 {
-		return strings.TrimSuffix(strings.TrimPrefix(i.String(), i.SourceString()+" => "+i.DestinationString()+" ("), ")")
-	}
-	return string(i.Action)
-}
-
 // noMatchExitErrorf returns the error of a read-only command. It exits with 2, because check uses 1 for "denied".
 func noMatchExitErrorf(format string, args ...any) error {
 	return cli.ExitWithCode(cli.ExitNoMatch, cli.Failf(format, args...))
@@ -70,8 +67,8 @@ func noMatchExitErrorf(format string, args ...any) error {
 
 func newListCommand(f *cli.Factory) *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "list [options]", Short: "List all intentions", Args: cli.NoArguments,
-		Long:    "List all intentions in order of precedence. The exit code is 2 if there are\nnone.",
+		Use: "list [options]", Short: "List all intentions", Args: cli.IgnoreArguments,
+		Long:    "List all intentions in order of precedence. The exit code is 2 if there are\nnone. Use -o wide to also show peers and the number of L7 permissions.",
 		Example: "ctl intention list",
 	}
 	out, conn := f.Output(cmd), f.ConnectServer(cmd)
@@ -131,7 +128,7 @@ from it. The first intention that matches a connection takes effect.`,
 			list := found[args[0]]
 			return cli.Document[*api.Intention]{JSON: list, Rows: list, Text: func(w io.Writer) error {
 				for _, i := range list {
-					fmt.Fprintf(w, "%s (%s)\n", sourceAndDestination(i), formatActionOrPermissionCount(i))
+					fmt.Fprintln(w, i)
 				}
 				return nil
 			}}, meta, nil
@@ -153,9 +150,9 @@ type checkResult struct {
 func newCheckCommand(f *cli.Factory) *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "check [options] SRC DST", Short: "Check whether one service can connect to another",
-		Long: `Check whether service SRC is allowed to connect to DST, and show the intention
-that applies. The exit code is 0 if the connection is allowed, 1 if it is
-denied, and 2 on error.
+		Long: `Check whether service SRC is allowed to connect to DST. The command prints
+Allowed or Denied to stdout, and the reason to stderr. The exit code is 0 if the
+connection is allowed, 1 if it is denied, and 2 on error.
 
 An intention with L7 permissions is evaluated per HTTP request, so a
 connection-level check reports it as denied. Use -path to check a specific
@@ -167,6 +164,7 @@ request.`,
 	headers := cmd.Flags().StringArray("header", nil, "request header, as `'NAME: VALUE'`; can be repeated")
 	out, conn := f.Output(cmd), f.ConnectServer(cmd)
 	cmd.ValidArgsFunction = conn.Complete(agentconn.ServiceNames, 2)
+	cli.ReserveExitCodeOne(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if len(args) != 2 {
 			return cli.Usagef(cmd, "Error: command requires exactly two arguments: src and dst")
@@ -189,10 +187,16 @@ request.`,
 		if isHTTPRequest && result.Reason == "" {
 			return noMatchExitErrorf("Error checking the connection: this agent cannot check HTTP requests; omit -path")
 		}
-		if err := showIntentionDecision(out, result, isHTTPRequest); err != nil || result.Allowed {
+		if err := showIntentionDecision(out, result); err != nil {
 			return err
 		}
-		return cli.ExitWithCode(cli.ExitError, nil)
+		if out.IsPretty() {
+			result.writeReason(f.Streams.Err, isHTTPRequest)
+		}
+		if !result.Allowed {
+			return cli.ErrReported
+		}
+		return nil
 	}
 	return cmd
 }
@@ -215,7 +219,7 @@ func (e checkResult) displayReason() string {
 	}
 }
 
-func showIntentionDecision(out *cli.Output, result checkResult, isHTTPRequest bool) error {
+func showIntentionDecision(out *cli.Output, result checkResult) error {
 	verdict := "Denied"
 	if result.Allowed {
 		verdict = "Allowed"
@@ -226,28 +230,32 @@ func showIntentionDecision(out *cli.Output, result checkResult, isHTTPRequest bo
 		{Name: "Permission", Value: func(e checkResult) string { return strconv.Itoa(e.Permission) }},
 	}}
 	return cli.ShowDocument(out, columns, result, []checkResult{result}, func(w io.Writer) error {
-		fmt.Fprintln(w, verdict)
-		if reason := result.displayReason(); reason != "" {
-			fmt.Fprintln(w, reason)
-		}
-		switch {
-		case result.Problem != "":
-			fmt.Fprintf(w, "The request is rejected: %s\n", result.Problem)
-		case result.Permission > 0:
-			fmt.Fprintf(w, "Matched permission %d\n", result.Permission)
-		case result.Intention == nil || len(result.Intention.Permissions) == 0:
-		case !isHTTPRequest:
-			fmt.Fprintln(w, "This intention's permissions are evaluated per HTTP request; use -path to check a request")
-		case result.Allowed:
-			fmt.Fprintln(w, "No permission matches: the request is allowed by default")
-		default:
-			fmt.Fprintln(w, "No permission matches: the request is denied by default")
-		}
-		return nil
+		_, err := fmt.Fprintln(w, verdict)
+		return err
 	})
 }
 
-// findIntention looks up an intention by source and destination, or by ID.
+// writeReason explains the decision.
+func (e checkResult) writeReason(w io.Writer, isHTTPRequest bool) {
+	if reason := e.displayReason(); reason != "" {
+		fmt.Fprintln(w, reason)
+	}
+	switch {
+	case e.Problem != "":
+		fmt.Fprintf(w, "The request is rejected: %s\n", e.Problem)
+	case e.Permission > 0:
+		fmt.Fprintf(w, "Matched permission %d\n", e.Permission)
+	case e.Intention == nil || len(e.Intention.Permissions) == 0:
+	case !isHTTPRequest:
+		fmt.Fprintln(w, "This intention's permissions are evaluated per HTTP request; use -path to check a request")
+	case e.Allowed:
+		fmt.Fprintln(w, "No permission matches: the request is allowed by default")
+	default:
+		fmt.Fprintln(w, "No permission matches: the request is denied by default")
+	}
+}
+
+// findIntention looks up an intention by source and destination, or by ID. It returns nil if there is none.
 func findIntention(cmd *cobra.Command, conn *cli.Conn, args []string) (*api.Intention, error) {
 	if len(args) != 1 && len(args) != 2 {
 		return nil, cli.Usagef(cmd, "Error: command requires exactly 1 or 2 arguments: an ID, or a source and a destination")
@@ -262,13 +270,14 @@ func findIntention(cmd *cobra.Command, conn *cli.Conn, args []string) (*api.Inte
 	} else {
 		found, _, err = client.Connect().IntentionGet(args[0], conn.QueryOptions(cmd.Context())) //nolint:staticcheck // old scripts have IDs
 	}
-	if err == nil && found == nil {
-		err = fmt.Errorf("Intention %s not found; run `ctl intention list` to see all intentions", strings.Join(args, " => ")) //nolint:staticcheck // Consul's text
-	}
 	if err != nil {
 		return nil, cli.Failf("Error: %w", err)
 	}
 	return found, nil
+}
+
+func notFoundError(args []string) error {
+	return cli.Failf("Error: Intention %s not found; run `ctl intention list` to see all intentions", strings.Join(args, " => "))
 }
 
 func newGetCommand(f *cli.Factory) *cobra.Command {
@@ -283,6 +292,9 @@ func newGetCommand(f *cli.Factory) *cobra.Command {
 		if err != nil {
 			return err
 		}
+		if i == nil {
+			return notFoundError(args)
+		}
 		return cli.ShowDocument(out, intentionView, i, []*api.Intention{i}, func(w io.Writer) error { return writeIntentionDetails(w, i) })
 	}
 	return cmd
@@ -290,12 +302,13 @@ func newGetCommand(f *cli.Factory) *cobra.Command {
 
 // writeIntentionDetails writes the non-empty fields, one per line.
 func writeIntentionDetails(w io.Writer, i *api.Intention) error {
+	table := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
 	line := func(name, value string) {
 		if value != "" {
-			fmt.Fprintf(w, "%-14s %s\n", name+":", value)
+			fmt.Fprintf(table, "%s:\t%s\n", name, value)
 		}
 	}
-	line("Source", formatSource(i))
+	line("Source", i.SourceString())
 	line("Destination", i.DestinationString())
 	line("Action", string(i.Action))
 	line("ID", i.ID)
@@ -303,14 +316,12 @@ func writeIntentionDetails(w io.Writer, i *api.Intention) error {
 	for _, name := range slices.Sorted(maps.Keys(i.Meta)) {
 		line("Meta["+name+"]", i.Meta[name])
 	}
-	if i.ID != "" {
-		line("Created At", i.CreatedAt.Local().Format(time.RFC850))
+	line("Created At", i.CreatedAt.Local().Format(time.RFC850))
+	if err := table.Flush(); err != nil || len(i.Permissions) == 0 {
+		return err
 	}
-	if len(i.Permissions) > 0 {
-		fmt.Fprintln(w, "Permissions:")
-		return cli.WriteJSON(w, i.Permissions)
-	}
-	return nil
+	fmt.Fprintln(w, "Permissions:")
+	return iostreams.WriteJSON(w, i.Permissions, "  ")
 }
 
 func newDeleteCommand(f *cli.Factory) *cobra.Command {
@@ -323,8 +334,14 @@ func newDeleteCommand(f *cli.Factory) *cobra.Command {
 	var change *cli.Change
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		i, err := findIntention(cmd, conn, args)
-		if err != nil {
+		switch {
+		case err != nil:
 			return err
+		case i == nil && len(args) == 1:
+			return notFoundError(args)
+		case i == nil:
+			i = &api.Intention{SourceName: args[0], DestinationName: args[1]}
+			cli.Warnf(cmd, "intention %s does not exist", sourceAndDestination(i))
 		}
 		if ok, err := change.Begin("delete the intention %s", sourceAndDestination(i)); !ok || err != nil {
 			return err
@@ -333,7 +350,13 @@ func newDeleteCommand(f *cli.Factory) *cobra.Command {
 		if err != nil {
 			return err
 		}
-		if _, err := client.Connect().IntentionDeleteExact(i.SourceString(), i.DestinationString(), conn.WriteOptions(cmd.Context())); err != nil {
+		write := conn.WriteOptions(cmd.Context())
+		if i.ID != "" { // deleting by name would remove the IDs of the destination's other intentions
+			_, err = client.Connect().IntentionDelete(i.ID, write) //nolint:staticcheck // see above
+		} else {
+			_, err = client.Connect().IntentionDeleteExact(i.SourceString(), i.DestinationString(), write)
+		}
+		if err != nil {
 			return cli.Failf("Error deleting the intention: %w", err)
 		}
 		return change.Record(sourceAndDestination(i), "Intention deleted.")
@@ -347,7 +370,7 @@ type createOptions struct {
 	allow, deny, replace bool
 	files                bool
 	description          string
-	meta                 map[string]string
+	meta                 cli.KeyValues
 	conn                 *cli.Conn
 	change               *cli.Change
 }
@@ -369,7 +392,7 @@ stdin. Intentions in files can include L7 permissions for HTTP requests.`,
 	flags.BoolVar(&c.replace, "replace", false, "replace an existing intention")
 	flags.BoolVar(&c.files, "file", false, "read the intentions from files")
 	flags.StringVar(&c.description, "description", "", "`DESCRIPTION` of the intention")
-	flags.StringToStringVar(&c.meta, "meta", nil, "metadata as `KEY=VALUE` (repeatable); adding metadata also gives the intention an ID")
+	flags.Var(&c.meta, "meta", "metadata as `KEY=VALUE`; can be repeated")
 	c.conn = f.ConnectServer(cmd)
 	cmd.ValidArgsFunction = c.conn.Complete(agentconn.ServiceNames, 2)
 	cmd.RunE = c.runCreate
@@ -395,10 +418,16 @@ func (c *createOptions) runCreate(cmd *cobra.Command, args []string) error {
 		} else if !ok {
 			continue
 		}
-		if err := c.saveIntention(cmd, client.Connect(), i); err != nil {
+		replaced, err := c.saveIntention(cmd, client.Connect(), i)
+		switch {
+		case err != nil:
 			return cli.Failf("Error creating intention %q: %w", i, err)
+		case replaced:
+			err = c.change.RecordOnStderr(sourceAndDestination(i), "Replaced: %s", i)
+		default:
+			err = c.change.Record(sourceAndDestination(i), "Created: %s", i)
 		}
-		if err := c.change.Record(sourceAndDestination(i), "Created: %s", i); err != nil {
+		if err != nil {
 			return err
 		}
 	}
@@ -415,10 +444,17 @@ func (c *createOptions) parseIntentions(cmd *cobra.Command, args []string) (list
 		if len(args) != 2 {
 			return nil, cli.Usagef(cmd, "Must specify two arguments: source and destination")
 		}
-		return []*api.Intention{{SourceName: args[0], DestinationName: args[1], SourceType: api.IntentionSourceConsul, Action: action, Description: c.description, Meta: c.meta}}, nil
+		return []*api.Intention{{
+			SourceName:      trimDefaultScope(args[0]),
+			DestinationName: trimDefaultScope(args[1]),
+			SourceType:      api.IntentionSourceConsul,
+			Action:          action,
+			Description:     c.description,
+			Meta:            c.meta,
+		}}, nil
 	}
 	if len(args) == 0 {
-		return nil, cli.Usagef(cmd, "Must specify at least one file")
+		cli.Warnf(cmd, "no files specified")
 	}
 	for _, name := range args {
 		source := name
@@ -448,23 +484,41 @@ func (c *createOptions) parseIntentions(cmd *cobra.Command, args []string) (list
 	return list, nil
 }
 
-func (c *createOptions) saveIntention(cmd *cobra.Command, connect *api.Connect, i *api.Intention) error {
-	old, _, err := connect.IntentionGetExact(i.SourceString(), i.DestinationString(), c.conn.QueryOptions(cmd.Context()))
+// trimDefaultScope removes the default partition and namespace from [[PARTITION/]NAMESPACE/]SERVICE.
+func trimDefaultScope(service string) string {
+	return strings.TrimPrefix(strings.TrimPrefix(service, "default/"), "default/")
+}
+
+// saveIntention writes i, and reports whether it replaced an intention. It uses the ID-based API, as Consul's command
+// does, unless that API cannot store i.
+func (c *createOptions) saveIntention(cmd *cobra.Command, connect *api.Connect, i *api.Intention) (replaced bool, err error) {
+	query, write := c.conn.QueryOptions(cmd.Context()), c.conn.WriteOptions(cmd.Context())
+	match := &api.IntentionMatch{By: api.IntentionMatchDestination, Names: []string{i.DestinationName}}
+	found, _, err := connect.IntentionMatch(match, query)
 	if err != nil {
-		return err
+		return false, err
 	}
-	if old != nil && !c.replace {
-		return fmt.Errorf("an intention for %s already exists; use -replace to overwrite it", sourceAndDestination(i))
+	// A destination's intentions have IDs only until one of them is written as a config entry or by name.
+	withID := len(i.Permissions) == 0 && i.SourcePeer == ""
+	for _, other := range found[i.DestinationName] {
+		if !strings.EqualFold(other.DestinationName, i.DestinationName) {
+			continue // a wildcard
+		}
+		withID = withID && other.ID != ""
+		if strings.EqualFold(other.SourceName, i.SourceName) && other.SourcePeer == i.SourcePeer {
+			replaced, i.ID = true, other.ID
+		}
 	}
-	if len(i.Meta) == 0 {
-		_, err = connect.IntentionUpsert(i, c.conn.WriteOptions(cmd.Context()))
-		return err
+	switch {
+	case replaced && !c.replace:
+		err = fmt.Errorf("an intention for %s already exists; use -replace to overwrite it", sourceAndDestination(i))
+	case !withID:
+		i.ID = ""
+		_, err = connect.IntentionUpsert(i, write)
+	case replaced:
+		_, err = connect.IntentionUpdate(i, write) //nolint:staticcheck // only these have IDs and metadata
+	default:
+		_, _, err = connect.IntentionCreate(i, write) //nolint:staticcheck // only these have IDs and metadata
 	}
-	if old != nil && old.ID != "" {
-		i.ID = old.ID
-		_, err = connect.IntentionUpdate(i, c.conn.WriteOptions(cmd.Context())) //nolint:staticcheck // only these have metadata
-		return err
-	}
-	_, _, err = connect.IntentionCreate(i, c.conn.WriteOptions(cmd.Context())) //nolint:staticcheck // only these have metadata
-	return err
+	return replaced, err
 }
