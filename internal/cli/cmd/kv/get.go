@@ -81,9 +81,9 @@ func (o *getOptions) runGet(cmd *cobra.Command, args []string) error {
 		return cli.Failf("Error! -at reads a single key and cannot be used with -keys, -recurse, -detailed or -watch")
 	case o.atIndex != 0:
 		return o.printHistoricalValue(ctx, key)
-	case o.keys && !o.detailed:
+	case o.keys && !(o.detailed && o.recurse):
 		return o.printKeyNames(ctx, key)
-	case o.recurse || o.keys:
+	case o.recurse:
 		return o.printEntriesWithPrefix(ctx, key)
 	default:
 		return o.printSingleKey(ctx, client.KV(), key)
@@ -94,6 +94,9 @@ func (o *getOptions) printHistoricalValue(ctx context.Context, key string) error
 	versions, _, err := fetchKeyVersions(o.conn, o.conn.QueryOptions(ctx), key, url.Values{"at": {strconv.FormatUint(o.atIndex, 10)}})
 	if err != nil {
 		return err
+	}
+	if len(versions) == 0 {
+		return cli.FailKindf(failure.NotFound, "Error! No key exists at: %s (index %d)", key, o.atIndex)
 	}
 	return cli.ShowDocument(o.out, keyVersionView, versions[0], versions, func(w io.Writer) error {
 		value := string(versions[0].Value)
@@ -265,5 +268,12 @@ func (o *getOptions) writeDetails(w io.Writer, e *entry) {
 			fmt.Fprintf(w, "%-17s%v\n", line.label, line.value)
 		}
 	}
-	fmt.Fprintf(w, "%-17s%s\n", "Value", o.displayValue(e))
+	switch {
+	case o.keys:
+		fmt.Fprintln(w)
+	case len(e.Value) == 0:
+		fmt.Fprintln(w, "Value")
+	default:
+		fmt.Fprintf(w, "%-17s%s\n", "Value", o.displayValue(e))
+	}
 }

@@ -57,7 +57,7 @@ Key              p/b
 LockIndex        0
 ModifyIndex      6
 Session          -
-` + "Value            \n",
+` + "Value\n",
 		},
 		{Name: "recurse", Args: "kv get -recurse p/", Responses: responses{"GET /v1/kv/p/?limit=10000&recurse=": {Body: tree}}, Out: "p/a:1\np/b:\n"},
 		{
@@ -132,10 +132,22 @@ func TestPut(t *testing.T) {
 		{Name: "release", Args: "kv put -release -session s k v", Responses: responses{"PUT /v1/kv/k?release=s": ok}, Out: "Success! Lock released on: k\n"},
 		{Name: "release lost", Args: "kv put -release -session s k v", Code: 1, Responses: responses{"PUT /v1/kv/k?release=s": rejected}, Err: "Error! Did not release lock\n"},
 		{Name: "acquire without session", Args: "kv put -acquire k v", Code: 1, Err: "Error! Missing -session (required with -acquire and -release)\n", WantRequests: nil},
-		{Name: "session alone", Args: "kv put -session s k v", Code: 1, Err: "Error! -session requires -acquire or -release\n"},
-		{Name: "acquire and release", Args: "kv put -acquire -release -session s k v", Code: 1, Err: "Error! -cas, -acquire and -release are mutually exclusive"},
-		{Name: "cas and acquire", Args: "kv put -cas -acquire -session s k v", Code: 1, Err: "Error! -cas, -acquire and -release are mutually exclusive"},
-		{Name: "index without cas", Args: "kv put -modify-index=3 k v", Code: 1, Err: "Error! -modify-index requires -cas\n"},
+		{
+			Name: "session alone", Args: "kv put -session s k v", Responses: responses{"PUT /v1/kv/k": {Body: "true"}},
+			Out: "Success! Data written to: k\n", Err: "Warning: -session has no effect",
+		},
+		{
+			Name: "acquire and release", Args: "kv put -acquire -release -session s k v", Responses: responses{"PUT /v1/kv/k?acquire=s": {Body: "true"}},
+			Out: "Success! Lock acquired on: k\n", Err: "Warning: -release has no effect",
+		},
+		{
+			Name: "cas and acquire", Args: "kv put -cas -acquire -session s k v", Responses: responses{"PUT /v1/kv/k?cas=0": {Body: "true"}},
+			Out: "Success! Data written to: k\n", Err: "Warning: -acquire and -release have no effect",
+		},
+		{
+			Name: "index without cas", Args: "kv put -modify-index=3 k v", Responses: responses{"PUT /v1/kv/k": {Body: "true"}},
+			Out: "Success! Data written to: k\n", Err: "Warning: -modify-index has no effect",
+		},
 		{Name: "index that is no number", Args: "kv put -cas -modify-index=x k v", Code: 1, Err: "invalid argument \"x\" for \"--modify-index\" flag"},
 		{Name: "negative flags", Args: "kv put -flags -1 k v", Code: 1, Err: "invalid argument \"-1\" for \"--flags\" flag"},
 		{Name: "no key", Args: "kv put", Code: 1, Err: "Error! Missing KEY argument\n"},
@@ -252,28 +264,26 @@ func TestExport(t *testing.T) {
 	})
 }
 
-// TestImportOfManyKeys checks that text output lists only the first keys, and structured output lists all.
-func TestImportOfManyKeys(t *testing.T) {
-	var keys, first, all []string
-	planned := responses{}
+func TestImportListsAllKeys(t *testing.T) {
+	var keys []string
+	want, planned := "", responses{}
 	for i := range 12 {
-		keys = append(keys, fmt.Sprintf(`{"key":"k%d"}`, i))
-		all = append(all, fmt.Sprintf("Imported: k%d\n", i))
-		planned[fmt.Sprintf("PUT /v1/kv/k%d", i)] = clitest.Response{Body: "true"}
+		keys = append(keys, fmt.Sprintf(`{"key":"../k//%d"}`, i))
+		want += fmt.Sprintf("Imported: p/k/%d\n", i)
+		planned[fmt.Sprintf("PUT /v1/kv/p/k/%d", i)] = clitest.Response{Body: "true"}
 	}
-	first = append(first, all[:10]...)
-	for options, want := range map[string]string{
-		"":         strings.Join(append(first, "and 2 more (use -v to list all)\n"), ""),
-		"-v":       strings.Join(all, ""),
-		"-o=name":  strings.Join(all, ""),
-		"-verbose": strings.Join(all, ""),
-	} {
-		args := append([]string{"kv", "import"}, strings.Fields(options)...)
-		got := clitest.Do(t, NewCommand, clitest.Run{Args: append(args, "["+strings.Join(keys, ",")+"]"), Agent: clitest.NewAgent(t, planned)})
-		if got.Code != 0 || got.Out != want {
-			t.Errorf("kv import %s: exit code %d, output %q, want %q; %s", options, got.Code, got.Out, want, got.Err)
-		}
-	}
+	clitest.Check(t, NewCommand, []clitest.Case{
+		{Name: "cleaned paths", Args: "kv import -prefix p [" + strings.Join(keys, ",") + "]", Responses: planned, Out: want},
+	})
+}
+
+func TestGetFlagCombinations(t *testing.T) {
+	clitest.Check(t, NewCommand, []clitest.Case{
+		{
+			Name: "no version at an index", Args: "kv get -at 5 k", Responses: responses{"GET /v1/kv/k?at=5": {Body: "[]"}},
+			Code: 1, Err: "Error! No key exists at: k",
+		},
+	})
 }
 
 func TestImport(t *testing.T) {

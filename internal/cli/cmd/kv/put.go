@@ -110,15 +110,10 @@ func (o *putOptions) buildKVPair(cmd *cobra.Command, args []string) (*api.KVPair
 		return nil, cli.Failf("Error! Missing KEY argument")
 	case (o.acquire || o.release) && o.session == "":
 		return nil, cli.Failf("Error! Missing -session (required with -acquire and -release)")
-	case o.session != "" && !o.acquire && !o.release:
-		return nil, cli.Failf("Error! -session requires -acquire or -release")
-	case o.acquire && o.release, o.cas && (o.acquire || o.release):
-		return nil, cli.Failf("Error! -cas, -acquire and -release are mutually exclusive")
 	case o.ttl != 0 && (o.acquire || o.release):
 		return nil, cli.Failf("Error! -ttl cannot be used with -acquire or -release; a lock expires with its session")
-	case o.modifyIndex != 0 && !o.cas:
-		return nil, cli.Failf("Error! -modify-index requires -cas")
 	}
+	o.warnAboutIgnoredFlags(cmd)
 	value, err := o.f.ReadData(data)
 	if err != nil {
 		return nil, cli.Failf("Error! Failed reading data: %w", err)
@@ -131,6 +126,21 @@ func (o *putOptions) buildKVPair(cmd *cobra.Command, args []string) (*api.KVPair
 		value = decoded
 	}
 	return &api.KVPair{Key: key, ModifyIndex: o.modifyIndex, Flags: o.flags, Value: value, Session: o.session}, nil
+}
+
+// warnAboutIgnoredFlags reports flag combinations that Consul accepts although a flag has no effect.
+func (o *putOptions) warnAboutIgnoredFlags(cmd *cobra.Command) {
+	if o.modifyIndex != 0 && !o.cas {
+		cli.Warnf(cmd, "-modify-index has no effect without -cas")
+	}
+	switch {
+	case o.session != "" && !o.acquire && !o.release:
+		cli.Warnf(cmd, "-session has no effect without -acquire or -release")
+	case o.cas && (o.acquire || o.release):
+		cli.Warnf(cmd, "-acquire and -release have no effect with -cas")
+	case o.acquire && o.release:
+		cli.Warnf(cmd, "-release has no effect with -acquire")
+	}
 }
 
 // putWithTTL writes a key with a TTL, for which the official client has no parameter.

@@ -4,6 +4,7 @@ import (
 	"encoding/base64"
 	"encoding/json"
 	"errors"
+	"path"
 	"strconv"
 	"strings"
 
@@ -103,7 +104,6 @@ ctl kv import -prefix copy/ @keys.json`,
 	cmd.Flags().StringVar(&o.prefix, "prefix", "", "`PREFIX` to prepend to every key; a trailing / is added if missing")
 	o.conn = f.ConnectServer(cmd)
 	o.change = f.Change(cmd, o.conn)
-	o.change.LimitOutput(cmd)
 	o.progress = f.Progress(cmd)
 	return cmd
 }
@@ -154,16 +154,16 @@ func decodeExport(data []byte, prefix string) ([]*api.KVPair, error) {
 	if err := json.Unmarshal(data, &list); err != nil {
 		return nil, cli.Failf("Cannot unmarshal data: %w", err)
 	}
-	if prefix = trimLeadingSlash(prefix); prefix != "" && !strings.HasSuffix(prefix, "/") {
-		prefix += "/"
-	}
 	pairs := make([]*api.KVPair, len(list))
 	for i, e := range list {
 		value, err := base64.StdEncoding.DecodeString(e.Value)
 		if err != nil {
 			return nil, cli.Failf("Error! Failed decoding value for key %s: %w; nothing was written", e.Key, err)
 		}
-		key := prefix + trimLeadingSlash(e.Key)
+		key := trimLeadingSlash(path.Join(prefix, path.Clean("/"+e.Key))) // ".." cannot leave the prefix
+		if key != "" && strings.HasSuffix(e.Key, "/") {
+			key += "/"
+		}
 		if key == "" {
 			return nil, cli.Failf("Error! Entry %d is missing a key; nothing was written", i+1)
 		}
