@@ -308,7 +308,7 @@ func TestEveryCommandIsReadOrChange(t *testing.T) {
 	slices.Sort(neither)
 	want := []string{
 		"agent", "completion bash", "completion fish", "completion powershell", "completion zsh",
-		"connect envoy", "connect grpc", "connect proxy", "debug", "demo", "help", "keygen", "lock", "logs", "monitor", "snapshot save", "watch",
+		"connect envoy", "connect grpc", "connect proxy", "debug", "demo", "help", "keygen", "lock", "logs", "monitor", "snapshot decode", "snapshot save", "watch",
 	}
 	if d := cmp.Diff(neither, want); d != "" {
 		t.Errorf("commands without --format (- got, + want):\n%s", d)

@@ -50,7 +50,7 @@ func newInspectCommand(f *cli.Factory) *cobra.Command {
 		Use:   "inspect [options] FILE",
 		Short: "Verify a snapshot and summarize its contents",
 		Long: `Verify a snapshot, then show its Raft index and the row count and size of each
-table. This command does not require an agent. FILE can be a pipe, or - for
+type of data. This command does not require an agent. FILE can be a pipe, or - for
 stdin.`,
 		Example: `ctl snapshot inspect backup.snap
 ctl snapshot inspect -kvdetails -kvdepth 1 backup.snap
@@ -79,6 +79,7 @@ ctl snapshot inspect -format json backup.snap`,
 }
 
 var sizeStatView = cli.View[sizeStat]{
+	Indent: "   ",
 	Columns: []cli.Column[sizeStat]{
 		{Name: "Name", Value: func(s sizeStat) string { return s.Name }},
 		{Name: "Count", Value: func(s sizeStat) string { return strconv.Itoa(s.Count) }},
@@ -111,7 +112,7 @@ func inspectSnapshot(r io.Reader, kvOpts kvDetailOptions) (*inspectResult, error
 	tables, prefixes := sizeStats{}, sizeStats{}
 	meta, err := snapshot.Read(r, func(r io.Reader) error {
 		return state.EachRow(r, func(table string, row []byte) error {
-			tables.addRow(table, len(row))
+			tables.addRow(typeName(table), len(row))
 			if !kvOpts.enabled || table != kv.TableEntries {
 				return nil
 			}
@@ -138,7 +139,7 @@ func inspectSnapshot(r io.Reader, kvOpts kvDetailOptions) (*inspectResult, error
 // truncateKeyToDepth returns the first depth segments of a key.
 func truncateKeyToDepth(key string, depth int) string {
 	parts := strings.Split(key, "/")
-	return strings.Join(parts[:min(len(parts), max(depth, 1))], "/")
+	return strings.Join(parts[:min(len(parts), max(depth, 0))], "/")
 }
 
 // writeText writes the result in Consul's text format.

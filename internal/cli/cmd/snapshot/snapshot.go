@@ -9,6 +9,7 @@ import (
 	"io"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
 
@@ -22,7 +23,8 @@ func NewCommand(f *cli.Factory) *cobra.Command {
 	return cli.Group("snapshot", "Back up and restore cluster state",
 		`ctl snapshot save backup.snap
 ctl snapshot inspect backup.snap
-ctl snapshot restore backup.snap`, newSaveCommand(f), newRestoreCommand(f), newInspectCommand(f), newAgentStubCommand())
+ctl snapshot restore backup.snap`, newSaveCommand(f), newRestoreCommand(f), newInspectCommand(f),
+		newDecodeCommand(f), newAgentStubCommand())
 }
 
 // progressReader adds the bytes read to a progress bar.
@@ -76,9 +78,9 @@ func verifyArchive(r io.Reader) (*snapshot.Meta, error) {
 
 func newSaveCommand(f *cli.Factory) *cobra.Command {
 	var (
-		conn      *cli.Conn
-		progress  *cli.Progress
-		nameParts []string
+		conn           *cli.Conn
+		progress       *cli.Progress
+		appendFilename string
 	)
 	cmd := &cobra.Command{
 		Use:   "save [options] FILE",
@@ -99,7 +101,7 @@ ctl snapshot save - | ssh vault01 'cat > backup.snap'`,
 			if len(args) != 1 {
 				return cli.Usagef(cmd, "This command takes one argument: the file to save to (got %d)", len(args))
 			}
-			name := args[0]
+			name, nameParts := args[0], parseFilenameFields(cmd, appendFilename)
 			if name == standardStream && len(nameParts) > 0 {
 				return cli.Usagef(cmd, "-append-filename requires a file name, not -")
 			}
@@ -108,11 +110,11 @@ ctl snapshot save - | ssh vault01 'cat > backup.snap'`,
 				return err
 			}
 			if len(nameParts) > 0 {
-				self, err := client.Agent().Self()
-				if err != nil {
+				var self agentSelf
+				if _, err := conn.QueryJSON("/v1/agent/self", conn.QueryOptions(cmd.Context()), &self); err != nil {
 					return cli.Failf("Error querying the agent: %w", err)
 				}
-				if name, err = appendFilenameParts(name, nameParts, self["Config"]); err != nil {
+				if name, err = appendFilenameParts(name, nameParts, &self); err != nil {
 					return err
 				}
 			}
@@ -140,34 +142,68 @@ ctl snapshot save - | ssh vault01 'cat > backup.snap'`,
 			return err
 		},
 	}
-	cmd.Flags().StringSliceVar(&nameParts, "append-filename", nil, "comma-separated `FIELDS` to append to the file name: "+
+	cmd.Flags().StringVar(&appendFilename, "append-filename", "", "comma-separated `FIELDS` to append to the file name: "+
 		"version, dc, node or status")
 	progress = f.Progress(cmd)
 	conn = f.ConnectServer(cmd)
 	return cmd
 }
 
-// appendFilenameParts inserts values from the agent's config into a file name, before its extension.
-func appendFilenameParts(name string, parts []string, agentConfig map[string]any) (string, error) {
+// filenameFields are the values of -append-filename, in the order in which they are appended.
+var filenameFields = []string{"version", "dc", "node", "status"}
+
+// agentSelf is the part of /v1/agent/self that -append-filename uses.
+type agentSelf struct {
+	Config struct {
+		Version, Datacenter, NodeName string
+		Server                        bool
+	}
+	Stats struct{ Consul struct{ Leader string } }
+}
+
+// filenameValue returns the value of one of the filenameFields. A client agent has no status.
+func (a *agentSelf) filenameValue(field string) string {
+	switch {
+	case field == "version":
+		return a.Config.Version
+	case field == "dc":
+		return a.Config.Datacenter
+	case field == "node":
+		return a.Config.NodeName
+	case !a.Config.Server:
+		return ""
+	case a.Stats.Consul.Leader == "true":
+		return "leader"
+	}
+	return "follower"
+}
+
+// appendFilenameParts inserts the agent's values for fields into a file name, before its extension.
+func appendFilenameParts(name string, fields []string, self *agentSelf) (string, error) {
 	extension := filepath.Ext(name)
 	name = strings.TrimSuffix(name, extension)
-	for _, part := range parts {
-		key := map[string]string{"version": "Version", "dc": "Datacenter", "node": "NodeName", "status": "Server"}[strings.TrimSpace(part)]
-		if key == "" {
-			return "", cli.Failf("-append-filename: unknown field %q; expected version, dc, node or status", part)
-		}
-		value := fmt.Sprint(agentConfig[key])
-		if key == "Server" {
-			value = map[string]string{"true": "leader"}[value]
+	for _, field := range filenameFields {
+		value := self.filenameValue(field)
+		if value == "" || !slices.Contains(fields, field) {
+			continue
 		}
 		if strings.ContainsAny(value, `/\`) {
-			return "", cli.Failf("-append-filename: the agent's value %q for %s cannot be used in a file name", value, part)
+			return "", cli.Failf("-append-filename: the agent's value %q for %s cannot be used in a file name", value, field)
 		}
-		if value != "" {
-			name += "-" + value
-		}
+		name += "-" + value
 	}
 	return name + extension, nil
+}
+
+// parseFilenameFields splits the value of -append-filename, and warns about unknown fields.
+func parseFilenameFields(cmd *cobra.Command, text string) []string {
+	fields := strings.Fields(strings.ReplaceAll(text, ",", " "))
+	for _, field := range fields {
+		if !slices.Contains(filenameFields, field) {
+			cli.Warnf(cmd, "ignoring unknown -append-filename field %q; expected version, dc, node or status", field)
+		}
+	}
+	return fields
 }
 
 // errorRecordingWriter records the first write error, such as a full disk.

@@ -2,9 +2,11 @@ package snapshot_test
 
 import (
 	"bytes"
+	"encoding/json"
 	"io"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 
@@ -114,13 +116,42 @@ func TestInspect(t *testing.T) {
 		t.Fatal(err)
 	}
 	got := clitest.Do(t, snapshot.NewCommand, clitest.Run{Args: []string{"snapshot", "inspect", "-kvdetails", "-kvdepth=1", "-kvfilter=a", file}})
-	for _, want := range []string{" ID           2-3-1\n", " Index        3\n", " kvs          3          3KB\n", " Key Name      Count      Size\n", " a             2          2KB\n"} {
+	for _, want := range []string{" ID           2-3-1\n", " Index        3\n", " KVS          3          3KB\n", " Key Name      Count      Size\n", " a             2          2KB\n"} {
 		if !strings.Contains(strings.Join(strings.Fields(got.Out), " "), strings.Join(strings.Fields(want), " ")) {
 			t.Errorf("no %q in\n%s%s", want, got.Out, got.Err)
 		}
 	}
 	got = clitest.Do(t, snapshot.NewCommand, clitest.Run{Args: []string{"snapshot", "inspect", "-format=json", file}})
-	if !strings.Contains(got.Out, `"StatsKV": null`) || !strings.Contains(got.Out, `"Name": "kvs"`) {
+	if !strings.Contains(got.Out, `"StatsKV": null`) || !strings.Contains(got.Out, `"Name": "KVS"`) {
 		t.Errorf("JSON: %s%s", got.Out, got.Err)
+	}
+}
+
+func TestDecode(t *testing.T) {
+	good := string(buildArchive(t))
+	args := []string{"snapshot", "decode", "-"}
+	got := clitest.Do(t, snapshot.NewCommand, clitest.Run{Args: args, In: good})
+	var keys []string
+	for line := range strings.Lines(got.Out) {
+		var row struct {
+			Type string
+			Data struct {
+				Key   string
+				Value []byte
+			}
+		}
+		if err := json.Unmarshal([]byte(line), &row); err != nil {
+			t.Fatalf("line %q: %v", line, err)
+		}
+		if row.Type == "KVS" && len(row.Data.Value) == 1000 {
+			keys = append(keys, row.Data.Key)
+		}
+	}
+	if want := []string{"a/b/1", "a/b/2", "c"}; !slices.Equal(keys, want) {
+		t.Errorf("got keys %q, want %q; stderr: %s", keys, want, got.Err)
+	}
+	got = clitest.Do(t, snapshot.NewCommand, clitest.Run{Args: args, In: good[:len(good)-20]})
+	if got.Code != 1 || got.Out != "" {
+		t.Errorf("truncated archive: got %+v, want exit code 1 and no output", got)
 	}
 }
