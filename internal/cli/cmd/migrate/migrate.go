@@ -27,6 +27,8 @@ type options struct {
 
 	from, token, tokenFile, caFile, snapshot string
 	follow, overwrite, finish, verbose       bool
+
+	skippedKinds bool // the source has kinds of objects that cannot be copied
 }
 
 // NewCommand returns `ctl migrate`.
@@ -41,7 +43,7 @@ prepared queries and external nodes.
 
 The command is safe to run again, and resumes if it was interrupted. Objects
 that already exist in the new cluster with different contents are skipped and
-listed.
+listed. Without -watch or -dry-run, the exit code is 1 if anything was skipped.
 
 With -watch, the command keeps replicating changes from the old cluster until
 interrupted. It also mirrors each cluster's services into the other, so that
@@ -172,6 +174,7 @@ func (o *options) readSnapshot() (manifest.Agent, error) {
 		return nil, cli.Failf("%s: %w", name, err)
 	}
 	for _, kind := range s.UnknownTypes() {
+		o.skippedKinds = true
 		fmt.Fprintf(o.f.Streams.Err, "Skipped %s: not supported by this command\n", kind)
 	}
 	return s, nil
@@ -192,6 +195,7 @@ func (o *options) validateSourceCluster(ctx context.Context, from manifest.Agent
 		return cli.Failf("Error reading the old cluster: %w", err)
 	}
 	for _, part := range parts {
+		o.skippedKinds = true
 		fmt.Fprintf(o.f.Streams.Err, "Skipped %s\n", part)
 	}
 	return nil
@@ -249,12 +253,16 @@ func (o *options) copyAndFollowCluster(ctx context.Context, from manifest.Agent)
 		}
 		return r.sink.Close()
 	}
-	rejected := r.rejected
-	if err := r.close(); err != nil || rejected == 0 {
+	switch err := r.close(); {
+	case err != nil:
 		return err
+	case r.rejected > 0:
+		return cli.Failf("%s rejected by the new cluster; fix the errors and run the same command again",
+			cli.Pluralize(r.rejected, "object was", "objects were"))
+	case r.leftBehind > 0 || o.skippedKinds:
+		return cli.Failf("The migration is incomplete; review the lines that start with \"Skipped\"")
 	}
-	return cli.Failf("%s rejected by the new cluster; fix the errors and run the same command again",
-		cli.Pluralize(rejected, "object was", "objects were"))
+	return nil
 }
 
 func countChanges(changes []manifest.Change, match func(manifest.Change) bool) (n int) {

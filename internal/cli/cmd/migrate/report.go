@@ -21,10 +21,11 @@ type eventReporter struct {
 	brief bool
 	verb  string // such as "Copied"
 
-	copied   map[string]int // by kind, in a brief report
-	skipped  map[string]int // by kind and reason
-	rejected int
-	err      error // first output error
+	copied     map[string]int // by kind, in a brief report
+	skipped    map[string]int // by kind and reason
+	rejected   int
+	leftBehind int   // skipped without an error
+	err        error // first output error
 }
 
 func (r *eventReporter) countOrWriteEvent(e migrate.Event) {
@@ -41,6 +42,8 @@ func (r *eventReporter) countOrWriteEvent(e migrate.Event) {
 	case migrate.Leave, migrate.Fail:
 		if e.Action == migrate.Fail {
 			r.rejected++
+		} else {
+			r.leftBehind++
 		}
 		group := e.Kind + ": " + e.Reason
 		if r.skipped[group]++; r.brief && r.skipped[group] > maxListedPerReason {
