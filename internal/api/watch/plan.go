@@ -157,11 +157,11 @@ func (p *Plan) handlerPayload(body []byte) ([]byte, error) {
 				return nil, fmt.Errorf("decode response: %w", err)
 			}
 		}
-		if p.Type == "keyprefix" {
-			return json.Marshal(pairs)
-		}
 		if len(pairs) == 0 {
 			return []byte("null"), nil
+		}
+		if p.Type == "keyprefix" {
+			return json.Marshal(pairs)
 		}
 		return json.Marshal(pairs[0])
 	}

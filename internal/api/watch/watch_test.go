@@ -86,7 +86,7 @@ func TestOnlyNewContentIsReported(t *testing.T) {
 		{
 			name: "keys under a prefix", plan: watch.Plan{Type: "keyprefix", Prefix: "a"},
 			responses: []fakeResponse{{404, "2", "", nil}, {200, "5", entry, nil}},
-			want:      []string{"2 []", "5 [" + reported + "]"},
+			want:      []string{"2 null", "5 [" + reported + "]"},
 		},
 		{
 			name: "an indented answer is reported in compact form", plan: watch.Plan{Type: "nodes"},
