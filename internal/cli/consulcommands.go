@@ -10,7 +10,6 @@ import (
 const unimplementedConsulCommands = `connect expose
 connect redirect-traffic
 resource
-troubleshoot
 `
 
 // isUnimplementedConsulCommand reports whether Consul has a command of this name below parent.

@@ -105,6 +105,7 @@ func topLevelCommands(f *cli.Factory) []topLevelCommand {
 		{[]string{"session", "sessions"}, session.NewCommand},
 		{[]string{"snapshot"}, snapshot.NewCommand},
 		{[]string{"tls"}, tlscmd.NewCommand},
+		{[]string{"troubleshoot"}, why.NewTroubleshootCommand},
 		{[]string{"validate"}, validate.NewCommand},
 		{[]string{"wait"}, wait.NewCommand},
 		{[]string{"watch"}, watch.NewCommand},
@@ -159,6 +160,7 @@ func newRootCommand(f *cli.Factory, list []topLevelCommand) *cobra.Command {
 	root := f.Root("ctl", "Run and manage a Consul-compatible cluster", `ctl provides Consul-compatible service discovery, health checks, a KV store and
 a service mesh in a single binary.`,
 		version.NewCommand(f), subcommands...)
+	completion.AddInstallFlags(f, root)
 	root.Example = `ctl demo         # start a sample cluster on this host
 ctl agent -dev   # start a development server`
 	return root
