@@ -126,6 +126,9 @@ func (o *nodesOptions) run(ctx context.Context) error {
 		if err != nil {
 			return nil, nil, cli.Failf("Error listing nodes: %w", err)
 		}
+		if o.watch.Enabled() { // a watch identifies rows by name
+			nodes = slices.CompactFunc(nodes, func(a, b *api.Node) bool { return a.Node == b.Node })
+		}
 		return nodes, queryMeta, nil
 	})
 	return err
@@ -144,19 +147,14 @@ func parseNodeMeta(pairs []string) (map[string]string, error) {
 	return meta, nil
 }
 
-// fetchNodes returns the nodes. With -service, each node that has the service is returned once.
+// fetchNodes returns the nodes. With -service, a node is returned once for each of its instances, as in Consul.
 func (o *nodesOptions) fetchNodes(catalog *api.Catalog, query *api.QueryOptions) ([]*api.Node, *api.QueryMeta, error) {
 	if o.service == "" {
 		return catalog.Nodes(query)
 	}
 	instances, queryMeta, err := catalog.Service(o.service, "", query)
 	nodes := []*api.Node{}
-	seen := map[string]bool{}
 	for _, s := range instances {
-		if seen[s.Node] {
-			continue
-		}
-		seen[s.Node] = true
 		nodes = append(nodes, &api.Node{
 			ID: s.ID, Node: s.Node, Address: s.Address, Datacenter: s.Datacenter,
 			TaggedAddresses: s.TaggedAddresses, Meta: s.NodeMeta,
@@ -170,7 +168,8 @@ const noNodesMessage = "No nodes match the given query - try expanding your sear
 
 // nodesView is the default node listing; -o wide adds the columns of -detailed.
 var nodesView = cli.View[*api.Node]{
-	Empty: noNodesMessage,
+	Empty:         noNodesMessage,
+	EmptyOnStderr: true,
 	Columns: append(nodeColumns(func(n *api.Node) string { return n.ID[:min(8, len(n.ID))] }),
 		cli.Column[*api.Node]{Name: "TaggedAddresses", Wide: true, Value: formatTaggedAddresses},
 		cli.Column[*api.Node]{Name: "Meta", Wide: true, Value: formatNodeMeta}),
@@ -178,7 +177,8 @@ var nodesView = cli.View[*api.Node]{
 
 // detailedNodesView is the node listing for -detailed.
 var detailedNodesView = cli.View[*api.Node]{
-	Empty: noNodesMessage,
+	Empty:         noNodesMessage,
+	EmptyOnStderr: true,
 	Columns: append(nodeColumns(func(n *api.Node) string { return n.ID }),
 		cli.Column[*api.Node]{Name: "TaggedAddresses", Value: formatTaggedAddresses},
 		cli.Column[*api.Node]{Name: "Meta", Value: formatNodeMeta}),

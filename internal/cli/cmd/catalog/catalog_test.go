@@ -42,7 +42,7 @@ func TestNodes(t *testing.T) {
 		},
 		{
 			Name: "none", Args: "catalog nodes", Responses: responses{url: {Body: `[]`}},
-			Out: "No nodes match the given query - try expanding your search.\n",
+			Err: "No nodes match the given query - try expanding your search.\n",
 		},
 		{Name: "none, JSON", Args: "catalog nodes -format=json", Responses: responses{url: {Body: `null`}}, Out: "[]\n"},
 		{
@@ -52,8 +52,8 @@ func TestNodes(t *testing.T) {
 			Out: "[]\n",
 		},
 		{
-			Name: "by service, each node once", Args: "catalog nodes -service web", Responses: responses{"GET /v1/catalog/service/web": {Body: instances}},
-			Out: "Node  ID        Address   DC\nn1    8b1d9a3e  10.0.0.1  dc1\n",
+			Name: "by service, a row for each instance", Args: "catalog nodes -service web", Responses: responses{"GET /v1/catalog/service/web": {Body: instances}},
+			Out: "Node  ID        Address   DC\nn1    8b1d9a3e  10.0.0.1  dc1\nn1    8b1d9a3e  10.0.0.1  dc1\n",
 		},
 		{Name: "metadata that is no pair", Args: "catalog nodes -node-meta rack", Code: 1, Err: "Error! Invalid -node-meta \"rack\": expected KEY=VALUE\n"},
 		{

@@ -55,7 +55,7 @@ type serviceRow struct {
 
 func (o *servicesOptions) run(ctx context.Context) error {
 	if o.node != "" && len(o.meta) > 0 {
-		return cli.Failf("Error! -node and -node-meta cannot be used together")
+		fmt.Fprintln(o.f.Streams.Err, "Warning: -node-meta has no effect with -node")
 	}
 	meta, err := parseNodeMeta(o.meta)
 	if err != nil {
@@ -92,7 +92,7 @@ func (o *servicesOptions) buildServiceListing(services map[string][]string) cli.
 			}
 		}
 		if len(rows) == 0 {
-			fmt.Fprintln(w, "No services match the given query - try expanding your search.")
+			fmt.Fprintln(o.f.Streams.Err, "No services match the given query - try expanding your search.")
 		}
 		return nil
 	}}
@@ -124,11 +124,7 @@ func (o *servicesOptions) fetchServiceTags(catalog *api.Catalog, query *api.Quer
 		if services[s.Service] == nil {
 			services[s.Service] = []string{}
 		}
-		for _, tag := range s.Tags {
-			if !slices.Contains(services[s.Service], tag) {
-				services[s.Service] = append(services[s.Service], tag)
-			}
-		}
+		services[s.Service] = append(services[s.Service], s.Tags...)
 	}
 	return services, queryMeta, nil
 }

@@ -15,11 +15,11 @@ func TestServices(t *testing.T) {
 		{Name: "with tags", Args: "catalog services -tags", Responses: three, Out: "api         V1,blue.green\nconsul      \nweb         a,b\n"},
 		{Name: "JSON", Args: "catalog services -format json", Responses: responses{url: {Body: `{"web":["b","a"]}`}}, Out: "{\n    \"web\": [\n        \"a\",\n        \"b\"\n    ]\n}\n"},
 		{Name: "a table", Args: "catalog services -o table", Responses: responses{url: {Body: `{"web":["b","a"]}`}}, Out: "Service  Tags\nweb      a,b\n"},
-		{Name: "of a node", Args: "catalog services -node n1 -tags", Responses: node, Out: "db       \nweb      a,b\n"},
-		{Name: "of a node that is not there", Args: "catalog services -node=n1", Responses: responses{"GET /v1/catalog/node/n1": {Body: `null`}}, Out: "No services match the given query - try expanding your search.\n"},
-		{Name: "of nodes with metadata", Args: "catalog services -node-meta rack=r1", Responses: responses{url + "?node-meta=rack%3Ar1": {Body: `{}`}}, Out: "No services match the given query - try expanding your search.\n"},
+		{Name: "of a node", Args: "catalog services -node n1 -tags", Responses: node, Out: "db       \nweb      a,b,b\n"},
+		{Name: "of a node that is not there", Args: "catalog services -node=n1", Responses: responses{"GET /v1/catalog/node/n1": {Body: `null`}}, Err: "No services match the given query - try expanding your search.\n"},
+		{Name: "of nodes with metadata", Args: "catalog services -node-meta rack=r1", Responses: responses{url + "?node-meta=rack%3Ar1": {Body: `{}`}}, Err: "No services match the given query - try expanding your search.\n"},
 		{Name: "none, JSON", Args: "catalog services -format json", Responses: responses{url: {Body: `null`}}, Out: "{}\n"},
-		{Name: "both selections", Args: "catalog services -node n1 -node-meta a=b", Code: 1, Err: "Error! -node and -node-meta cannot be used together\n"},
+		{Name: "both selections", Args: "catalog services -node n1 -node-meta a=b", Responses: node, Out: "db\nweb\n", Err: "Warning: -node-meta has no effect with -node\n"},
 		{Name: "refused", Args: "catalog services", Code: 1, Responses: responses{url: {Status: 500, Body: "boom"}}, Err: "Error listing services: Unexpected response code: 500 (boom)\n"},
 	})
 }

@@ -72,13 +72,6 @@ func (c *casFlags) addFlags(cmd *cobra.Command, indexUsage string) {
 	cmd.Flags().Uint64Var(&c.index, "modify-index", 0, indexUsage)
 }
 
-func (c *casFlags) validate(cmd *cobra.Command) error {
-	if cmd.Flags().Changed("modify-index") && !c.enabled {
-		return cli.Usagef(cmd, "Cannot specify -modify-index without -cas")
-	}
-	return nil
-}
-
 // entrySelector contains the flags that select one entry.
 type entrySelector struct{ kind, name string }
 
@@ -157,8 +150,8 @@ ctl config write -cas -modify-index 42 web.yaml`,
 			if len(args) != 1 {
 				return cli.Usagef(cmd, "Must provide exactly one positional argument to specify the config entry to write")
 			}
-			if err := cas.validate(cmd); err != nil {
-				return err
+			if cas.index != 0 && !cas.enabled {
+				cli.Warnf(cmd, "-modify-index has no effect without -cas")
 			}
 			e, err := readEntryFile(f, args[0])
 			if err != nil {
@@ -356,8 +349,8 @@ ctl config delete -filename web.hcl`,
 			if err := selected.validate(cmd, "or -filename "); err != nil {
 				return err
 			}
-			if err := cas.validate(cmd); err != nil {
-				return err
+			if cas.index != 0 && !cas.enabled {
+				return cli.Usagef(cmd, "Cannot specify -modify-index without -cas")
 			}
 			if cas.enabled && cas.index == 0 {
 				return cli.Usagef(cmd, "Must specify a -modify-index greater than 0 with -cas")
@@ -376,7 +369,7 @@ ctl config delete -filename web.hcl`,
 			} else {
 				// Agents also report success for an entry that does not exist.
 				if _, err := conn.QueryJSON("/v1/config/"+title, conn.QueryOptions(cmd.Context()), &entryRow{}); isNotFound(err) {
-					return change.Printf("Config entry %s does not exist", title)
+					cli.Warnf(cmd, "config entry %s does not exist", title)
 				}
 				_, err = client.ConfigEntries().Delete(selected.kind, selected.name, conn.WriteOptions(cmd.Context()))
 			}

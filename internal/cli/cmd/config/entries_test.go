@@ -84,7 +84,7 @@ func TestEntries(t *testing.T) {
 		{Name: "delete a missing entry", Args: "config delete -kind service-defaults -name wep", Responses: responses{
 			"GET /v1/config/service-defaults/wep":    {Status: 404, Body: `Config entry not found for "service-defaults" / "wep"`},
 			"DELETE /v1/config/service-defaults/wep": {Body: "{}"},
-		}, Out: "Config entry service-defaults/wep does not exist\n"},
+		}, Out: "Config entry deleted: service-defaults/wep\n", Err: "Warning: config entry service-defaults/wep does not exist\n"},
 		{Name: "delete a resolver that others need", Args: "config delete -kind service-resolver -name web", Code: 1, Responses: responses{
 			"DELETE /v1/config/service-resolver/web": {Status: 500, Body: `service "web" does not have a subset named "v1"`},
 			"GET /v1/config/service-resolver/web":    {Body: `{"Kind":"service-resolver","Name":"web"}`},
@@ -147,7 +147,7 @@ failover:
 func TestUsage(t *testing.T) {
 	for _, c := range []struct{ args, want string }{
 		{"write", "Must provide exactly one positional argument to specify the config entry to write"},
-		{"write -modify-index 3 x", "Cannot specify -modify-index without -cas"},
+		{"delete -modify-index 3 mesh mesh", "Cannot specify -modify-index without -cas"},
 		{"read", "Must specify the -kind parameter"},
 		{"read -kind mesh", "Must specify the -name parameter"},
 		{"read mesh", "expected KIND and NAME, got 1 argument\n"},

@@ -8,6 +8,7 @@ import (
 	"bytes"
 	"encoding/json"
 	"errors"
+	"fmt"
 	"io"
 	"os"
 	"strings"
@@ -49,7 +50,7 @@ output omits the private key. If you pass the output to set-config, the existing
 key is kept.`,
 		Example: `ctl connect ca get-config
 ctl connect ca get-config > ca.json`,
-		Args: cli.NoArguments,
+		Args: cli.IgnoreArguments,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			client, err := conn.Client()
 			if err != nil {
@@ -102,7 +103,7 @@ or key size triggers a root rotation. The old root cross-signs the new one, so
 clients that trust only the old root keep working.`,
 		Example: `ctl connect ca get-config > ca.json   # then edit it
 ctl connect ca set-config -config-file ca.json`,
-		Args: cli.NoArguments,
+		Args: cli.IgnoreArguments,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			config, err := readCAConfig(f, file)
 			if err != nil {
@@ -152,11 +153,12 @@ func readCAConfig(f *cli.Factory, file string) (*api.CAConfig, error) {
 	if err := json.Unmarshal(data, &config); err != nil {
 		return nil, cli.Failf("Error parsing config file %s: %w", file, err)
 	}
-	// The official client ignores unknown fields, so a misspelled Config would reset every setting to its default.
+	// The official client ignores unknown fields, so a misspelled Config silently resets every setting to its default.
 	d := json.NewDecoder(bytes.NewReader(data))
 	d.DisallowUnknownFields()
 	if err := d.Decode(new(api.CAConfig)); err != nil {
-		return nil, cli.Failf("Error parsing config file %s: %s; valid fields are Provider, Config, State and ForceWithoutCrossSigning", file, strings.TrimPrefix(err.Error(), "json: "))
+		fmt.Fprintf(f.Streams.Err, "Warning: %s: ignoring %s; valid fields are Provider, Config, State and "+
+			"ForceWithoutCrossSigning\n", file, strings.TrimPrefix(err.Error(), "json: "))
 	}
 	if config.Provider == "" {
 		return nil, cli.Failf("Error parsing config file %s: Provider is missing; add \"Provider\": \"consul\"", file)

@@ -134,8 +134,10 @@ func (o *options) validateAndParseMaxSize() (int64, error) {
 	case o.since < 0:
 		return invalid("-since %v is negative", o.since)
 	}
-	for _, name := range o.capture {
-		if !slices.Contains(captureTargets, name) {
+	for i, name := range o.capture {
+		if name == "cluster" { // Consul's former name
+			o.capture[i] = "members"
+		} else if !slices.Contains(captureTargets, name) {
 			return invalid("unknown capture target %q: use %s", name, strings.Join(captureTargets, ", "))
 		}
 	}
@@ -439,11 +441,7 @@ func (o *options) saveBundle(b *bundle, target string) error {
 		fmt.Fprintln(o.f.Streams.Err, "The capture was interrupted. The data captured so far has been saved.")
 	}
 	o.printf("Removed secrets in %s; see scrubbed.json", cli.Pluralize(b.index.Scrubbed, "place", "places"))
-	if o.archive {
-		o.printf("==> Saved debug archive: %s", target)
-	} else {
-		o.printf("==> Saved debug directory: %s", target)
-	}
+	o.printf("    Saved debug archive: %s", target)
 	return nil
 }
 

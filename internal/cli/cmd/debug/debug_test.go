@@ -139,7 +139,7 @@ func TestACaptureHasEverythingAndNoSecret(t *testing.T) {
 	}
 	for _, want := range []string{
 		"Agent Version: '1.22.5'\n", "Interval: '5s'\n", "==> Beginning capture interval 2026-01-02T03:04:10Z (1)\n",
-		"==> Capture successful 2026-01-02T03:04:10Z (1)\n", "==> Saved debug archive: " + out + ".tar.gz\n",
+		"==> Capture successful 2026-01-02T03:04:10Z (1)\n", "    Saved debug archive: " + out + ".tar.gz\n",
 	} {
 		if !strings.Contains(r.Out, want) {
 			t.Errorf("%q is not in\n%s", want, r.Out)

@@ -29,7 +29,7 @@ The "acl" field is enabled, disabled or permissive. ACLs are permissive from
 the time you run "ctl acl init" until you run "ctl acl enforce".`,
 		Example: `ctl info
 ctl info -format json`,
-		Args: cli.NoArguments,
+		Args: cli.IgnoreArguments,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if _, err := conn.Client(); err != nil {
 				return err

@@ -21,6 +21,6 @@ func TestInfo(t *testing.T) {
 		},
 		{Name: "answer without numbers", Args: "info", Responses: respondWith(`{}`), Code: 1, Err: "Agent response did not contain 'Stats' key\n"},
 		{Name: "answer that is no JSON", Args: "info", Responses: respondWith(`<html>`), Code: 1, Err: "Error querying agent: invalid character"},
-		{Name: "argument", Args: "info x", Code: 1, Err: "Too many arguments (expected 0, got 1)\n"},
+		{Name: "argument", Args: "info x", Code: 1, Err: "Warning: ignoring 1 unexpected argument\nError"},
 	})
 }

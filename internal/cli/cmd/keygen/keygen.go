@@ -22,7 +22,7 @@ func NewCommand(f *cli.Factory) *cobra.Command {
 configuration. The key is only printed, not stored.`,
 		Example: `ctl keygen
 ctl agent -encrypt "$(ctl keygen)" -config-dir /etc/ctl.d`,
-		Args: cli.NoArguments,
+		Args: cli.IgnoreArguments,
 		RunE: func(*cobra.Command, []string) error {
 			key := make([]byte, KeyBytes)
 			rand.Read(key) // never fails: it terminates the process on error

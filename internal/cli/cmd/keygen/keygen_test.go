@@ -20,7 +20,7 @@ func TestKeygen(t *testing.T) {
 		}
 		seen[got.Out] = true
 	}
-	if got := clitest.Do(t, NewCommand, clitest.Run{Args: []string{"keygen", "x"}}); got.Code != 1 {
+	if got := clitest.Do(t, NewCommand, clitest.Run{Args: []string{"keygen", "x"}}); got.Code != 0 {
 		t.Errorf("with an argument: exit code %d", got.Code)
 	}
 }

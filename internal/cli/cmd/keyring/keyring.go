@@ -216,7 +216,11 @@ func (c *keyringOptions) runList(cmd *cobra.Command, out *cli.Output, primaryOnl
 		return err
 	}
 	if out.IsPretty() {
-		if _, err := fmt.Fprintln(c.f.Streams.Out, "==> Gathering installed encryption keys..."); err != nil {
+		heading := "==> Gathering installed encryption keys..."
+		if primaryOnly {
+			heading = "==> Gathering installed primary encryption keys..."
+		}
+		if _, err := fmt.Fprintln(c.f.Streams.Out, heading); err != nil {
 			return err
 		}
 	}

@@ -18,7 +18,7 @@ func TestList(t *testing.T) {
 	const (
 		gathering = "==> Gathering installed encryption keys...\n"
 		all       = gathering + "\nWAN:\n  aaa= [2/3]\n  bbb= [3/3]\n\ndc1 (LAN):\n  ===> db3: its keys are unknown: it is failed\n  bbb= [4/4]\n"
-		primaries = gathering + "\nWAN:\n  bbb= [3/3]\n\ndc1 (LAN):\n  ===> db3: its keys are unknown: it is failed\n  bbb= [4/4]\n"
+		primaries = "==> Gathering installed primary encryption keys...\n" + "\nWAN:\n  bbb= [3/3]\n\ndc1 (LAN):\n  ===> db3: its keys are unknown: it is failed\n  bbb= [4/4]\n"
 	)
 	a := responses{"GET " + url: {Body: listResponse}, "GET " + url + "?local-only=true": {Body: listResponse}, "GET " + url + "?relay-factor=5": {Body: listResponse}}
 	clitest.Check(t, NewCommand, []clitest.Case{

@@ -73,6 +73,8 @@ ctl lock -n 3 workers ./work.sh           # at most 3 at the same time`,
 	argv.StopFlagsAtFirstArg(cmd)
 	flags := cmd.Flags()
 	flags.IntVarP(&o.maxHolders, "limit", "n", 1, "maximum `NUMBER` of concurrent lock holders")
+	flags.IntVar(&o.maxHolders, "n", 1, "same as -n, which Go's flag syntax allows to be written with two dashes")
+	flags.Lookup("n").Hidden = true
 	flags.StringVar(&o.name, "name", "", "session `NAME` (default: generated from the command)")
 	flags.DurationVar(&o.tryTimeout, "try", 0, "maximum `DURATION` to wait for the lock; 0 waits forever")
 	flags.DurationVar(&o.timeout, "timeout", 0, "older alias for -try")

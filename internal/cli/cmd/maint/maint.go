@@ -45,7 +45,7 @@ ctl maint -enable -service web1 -reason "deploy"
 ctl maint -disable -service web1
 ctl maint -enable -node n2      # same as ctl drain n2
 ctl maint -enable -node n2 -service web1`,
-		Args: cli.NoArguments,
+		Args: cli.IgnoreArguments,
 		RunE: func(cmd *cobra.Command, _ []string) error { return o.runMaint(cmd) },
 	}
 	flags := cmd.Flags()

@@ -31,6 +31,7 @@ type membersOptions struct {
 	detailed bool
 	status   string
 	filter   string
+	segment  string
 }
 
 // NewCommand returns `ctl members`.
@@ -48,7 +49,7 @@ ctl members -status 'alive|failed'
 ctl members -detailed
 ctl members -format json
 ctl members -watch`,
-		Args: cli.NoArguments,
+		Args: cli.IgnoreArguments,
 		RunE: func(cmd *cobra.Command, _ []string) error { return o.runMembers(cmd.Context()) },
 	}
 	flags := cmd.Flags()
@@ -56,6 +57,8 @@ ctl members -watch`,
 	flags.BoolVar(&o.detailed, "detailed", false, "show each member's gossip tags")
 	flags.StringVar(&o.status, "status", ".*", "only list members whose status matches `REGEX`")
 	flags.StringVar(&o.filter, "filter", "", "filter the members with this `EXPRESSION`, such as 'Tags[\"role\"] == consul'")
+	flags.StringVar(&o.segment, "segment", consulapi.AllSegments, "network segment `NAME`; only the default segment exists")
+	flags.Lookup("segment").Hidden = true
 	// This fails only if the flag does not exist.
 	_ = cmd.RegisterFlagCompletionFunc("status", cobra.FixedCompletions(statusNames()[1:], cobra.ShellCompDirectiveNoFileComp))
 	o.out = f.Output(cmd)
@@ -94,15 +97,23 @@ func (o *membersOptions) runMembers(ctx context.Context) error {
 
 // fetchMembers queries all members. It does not use the official client's method, which cannot be canceled.
 func (o *membersOptions) fetchMembers(ctx context.Context) ([]*consulapi.AgentMember, error) {
-	params := url.Values{"segment": {consulapi.AllSegments}}
+	params := url.Values{"segment": {o.segment}}
 	if o.wan {
-		params = url.Values{"segment": {""}, "wan": {"1"}} // the agent rejects a segment for the WAN pool
+		params.Set("wan", "1")
+		if o.segment == consulapi.AllSegments {
+			params.Set("segment", "") // the agent rejects a segment for the WAN pool
+		}
 	}
 	if o.filter != "" {
 		params.Set("filter", o.filter)
 	}
 	var all []*consulapi.AgentMember
 	_, err := o.conn.API().Get(ctx, "/v1/agent/members", client.Options{Query: params}, &all)
+	for _, m := range all {
+		if o.segment == "" && m.Tags != nil {
+			m.Tags["segment"] = cmp.Or(m.Tags["segment"], "<default>") // also for servers
+		}
+	}
 	return all, err
 }
 

@@ -68,7 +68,7 @@ func TestMembers(t *testing.T) {
 			Responses: map[string]clitest.Response{listRequest: {Status: http.StatusForbidden, Body: "ACL not found"}},
 			Err:       "Error retrieving members: Unexpected response code: 403 (ACL not found)\n",
 		},
-		{Name: "argument", Args: "members x", Code: 1, Err: "Too many arguments (expected 0, got 1)\n"},
+		{Name: "argument", Args: "members x", Code: 1, Err: "Warning: ignoring 1 unexpected argument\nError"},
 	})
 }
 

@@ -32,7 +32,7 @@ log level than the one the agent is configured with.`,
 		Example: `ctl monitor
 ctl monitor -log-level debug
 ctl monitor -log-json | jq .`,
-		Args: cli.NoArguments,
+		Args: cli.IgnoreArguments,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			ctx, stop := signal.NotifyContext(cmd.Context(), os.Interrupt, syscall.SIGTERM)
 			defer stop()

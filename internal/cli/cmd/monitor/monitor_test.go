@@ -31,7 +31,7 @@ func TestMonitor(t *testing.T) {
 			Responses: map[string]clitest.Response{"GET /v1/agent/monitor?loglevel=loud": {Status: 400, Body: "Unknown log level: loud"}},
 			Err:       "Error starting monitor: Unexpected response code: 400 (Unknown log level: loud)\n",
 		},
-		{Name: "argument", Args: "monitor x", Code: 1, Err: "Too many arguments (expected 0, got 1)\n"},
+		{Name: "argument", Args: "monitor x", Code: 1, Err: "Warning: ignoring 1 unexpected argument\nError"},
 	})
 }
 

@@ -12,6 +12,7 @@ import (
 
 	apiclient "github.com/ctl-sh/ctl/internal/api/client"
 	"github.com/ctl-sh/ctl/internal/cli"
+	"github.com/ctl-sh/ctl/internal/cli/argv"
 	"github.com/ctl-sh/ctl/internal/util/buildinfo"
 	"github.com/ctl-sh/ctl/internal/util/failure"
 	"github.com/ctl-sh/ctl/internal/util/iostreams"
@@ -32,7 +33,7 @@ func newAutopilotGetConfigCommand(f *cli.Factory) *cobra.Command {
 			"servers, evaluates server health and promotes new servers to voters.",
 		Example: `ctl operator autopilot get-config
 ctl operator autopilot get-config -format json`,
-		Args: cli.NoArguments,
+		Args: cli.IgnoreArguments,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			client, err := conn.Client()
 			if err != nil {
@@ -124,7 +125,7 @@ values. The update fails if another client changes the configuration at the same
 time.`,
 		Example: `ctl operator autopilot set-config -cleanup-dead-servers=false
 ctl operator autopilot set-config -min-quorum=3 -last-contact-threshold=500ms`,
-		Args: cli.NoArguments,
+		Args: cli.IgnoreArguments,
 		RunE: func(cmd *cobra.Command, _ []string) error { return o.runSetConfig(cmd) },
 	}
 	flags := cmd.Flags()
@@ -138,6 +139,8 @@ ctl operator autopilot set-config -min-quorum=3 -last-contact-threshold=500ms`,
 	flags.StringVar(&o.zoneTag, "redundancy-zone-tag", "", "accepted for compatibility; `TAG` has no effect")
 	flags.BoolVar(&o.noMigration, "disable-upgrade-migration", false, "accepted for compatibility; has no effect")
 	flags.StringVar(&o.versionTag, "upgrade-version-tag", "", "accepted for compatibility; `TAG` has no effect")
+	argv.AllowSeparateValue(flags.Lookup("cleanup-dead-servers"))
+	argv.AllowSeparateValue(flags.Lookup("disable-upgrade-migration"))
 	o.conn = f.ConnectServer(cmd)
 	o.change = f.Change(cmd, o.conn)
 	return cmd
@@ -201,7 +204,7 @@ tolerance. A server's version is shown as unknown if the token lacks node:read
 for that server, or if you query another datacenter through a client agent.`,
 		Example: `ctl operator autopilot state
 ctl operator autopilot state -format json`,
-		Args: cli.NoArguments,
+		Args: cli.IgnoreArguments,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			client, err := conn.Client()
 			if err != nil {
@@ -309,6 +312,7 @@ func writeAutopilotState(w io.Writer, s *api.AutopilotState, servers []serverRow
 	for _, server := range servers {
 		writeAutopilotServer(w, server)
 	}
+	fmt.Fprintln(w)
 }
 
 func writeIDs(w io.Writer, title string, ids []string) {

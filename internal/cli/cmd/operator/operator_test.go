@@ -3,6 +3,7 @@ package operator
 import (
 	"encoding/json"
 	"maps"
+	"strings"
 	"testing"
 
 	"github.com/ctl-sh/ctl/internal/cli/clitest"
@@ -55,7 +56,7 @@ func TestRaft(t *testing.T) {
 			Name: "list-peers refused", Args: "operator raft list-peers", Code: 1, Responses: responses{conf: {Status: 500, Body: "No cluster leader"}},
 			Err: "Error getting peers: Unexpected response code: 500 (No cluster leader)\n",
 		},
-		{Name: "list-peers with an argument", Args: "operator raft list-peers x", Code: 1, Err: "Too many arguments (expected 0, got 1)\n"},
+		{Name: "list-peers with an argument", Args: "operator raft list-peers x", Code: 1, Err: "Warning: ignoring 1 unexpected argument\nError"},
 		{
 			Name: "remove-peer by id", Args: "operator raft remove-peer -id x", Responses: responses{"DELETE /v1/operator/raft/peer?id=x": {}},
 			Out: "Removed peer with id \"x\"\n",
@@ -225,6 +226,7 @@ Servers:
       Meta
          "a": "b"
          "consul-version": "1.21.4"
+
 `,
 	}, {
 		Name: "versions from the WAN pool, or unknown", Args: "operator autopilot state -o wide",
@@ -250,18 +252,22 @@ func TestUsage(t *testing.T) {
 	)
 	one := responses{"GET /v1/operator/usage": {Body: dc1}}
 	all := responses{"GET /v1/catalog/datacenters": {Body: `["dc1","dc2"]`}, "GET /v1/operator/usage?dc=dc1": {Body: dc1}, "GET /v1/operator/usage?dc=dc2": {Body: dc2}}
-	const billable = "Billable Service Instances Total: 6\ndc1 Billable Service Instances: 6\n\nBillable Services\nServices  Service instances\n8         6\n"
-	const connect = "Connect Services\nType            Service instances\nconnect-native  12\nconnect-proxy   1\n"
+	const billable = "Billable Service Instances Total: 6\ndc1 Billable Service Instances: 6\n\nBillable Services\nServices      Service instances\n8             6\n" +
+		"\n\nNodes\nDatacenter      Count\ndc1             2\n                \nTotal           2\n\n\n"
+	const connect = "Connect Services\nType                Service instances\nconnect-native      12\nconnect-proxy       1\n"
 	clitest.Check(t, NewCommand, []clitest.Case{
-		{Name: "one datacenter", Args: "operator usage instances", Responses: one, Out: billable + "\nNodes\nDatacenter  Count\ndc1         2\nTotal       2\n\n" + connect},
+		{Name: "one datacenter", Args: "operator usage instances", Responses: one, Out: billable + connect},
 		{Name: "billable", Args: "operator usage instances -billable", Responses: one, Out: billable},
 		{Name: "of the mesh", Args: "operator usage instances -connect", Responses: one, Out: connect},
 		{
 			Name: "all datacenters", Args: "operator usage instances -all-datacenters", Responses: all,
 			Out: "Billable Service Instances Total: 6\ndc1 Billable Service Instances: 6\ndc2 Billable Service Instances: 0\n\n" +
-				"Billable Services\nDatacenter  Services  Service instances\ndc1         8         6\ndc2         1         0\nTotal       9         6\n\n" +
-				"Nodes\nDatacenter  Count\ndc1         2\ndc2         1\nTotal       3\n\n" +
-				"Connect Services\nDatacenter  Type            Service instances\ndc1         connect-native  12\ndc1         connect-proxy   1\ndc2         connect-proxy   0\n",
+				"Billable Services\nDatacenter      Services      Service instances\ndc1             8             6\n" +
+				"dc2             1             0\n                              \nTotal           9             6\n\n\n" +
+				"Nodes\nDatacenter      Count\ndc1             2\ndc2             1\n                \nTotal           3\n\n\n" +
+				"Connect Services\nDatacenter      Type                Service instances\ndc1             connect-native      12\n" +
+				"dc1             connect-proxy       1\ndc2             connect-proxy       0\n" +
+				"                                    \nTotal                               13\n",
 		},
 		{
 			Name: "as a table", Args: "operator usage instances -all-datacenters -o table", Responses: all,
@@ -273,4 +279,21 @@ func TestUsage(t *testing.T) {
 			Err:       "Error fetching usage information: datacenter dc1: Unexpected response code: 500 (No path to datacenter)\n",
 		},
 	})
+}
+
+func TestBooleanFlagWithSeparateValue(t *testing.T) {
+	agent := clitest.NewAgent(t, responses{
+		"GET /v1/operator/autopilot/configuration":       {Body: `{"CleanupDeadServers":true,"ModifyIndex":4}`},
+		"PUT /v1/operator/autopilot/configuration?cas=4": {Body: "true"},
+	})
+	args := strings.Fields("operator autopilot set-config -cleanup-dead-servers false -min-quorum 3")
+	if got := clitest.Do(t, NewCommand, clitest.Run{Args: args, Agent: agent}); got.Code != 0 || got.Err != "" {
+		t.Fatalf("%q: got %+v, want success", args, got)
+	}
+	body := agent.Requests()[1].Body
+	for _, want := range []string{`"CleanupDeadServers":false`, `"MinQuorum":3`} {
+		if !strings.Contains(body, want) {
+			t.Errorf("%q: sent %s, want it to contain %s", args, body, want)
+		}
+	}
 }

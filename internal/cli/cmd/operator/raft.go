@@ -23,7 +23,7 @@ how far each server's log lags behind the leader's. With --stale, any server can
 respond, even if the cluster has no leader.`,
 		Example: `ctl operator raft list-peers
 ctl operator raft list-peers -stale -format json`,
-		Args: cli.NoArguments,
+		Args: cli.IgnoreArguments,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			client, err := conn.Client()
 			if err != nil {
@@ -113,7 +113,7 @@ longer counts toward quorum. Use this only for a server that failed without
 leaving the cluster. To remove a running server, use "ctl leave".`,
 		Example: `ctl operator raft remove-peer -id 8b1d9a3e-0a57-4f10-9ccd-c2dcdd3e9e6a
 ctl operator raft remove-peer -address 192.168.17.161:8300`,
-		Args: cli.NoArguments,
+		Args: cli.IgnoreArguments,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if (id == "") == (address == "") {
 				return cli.Usagef(cmd, "specify the peer to remove with either -id or -address; run `ctl operator raft "+
@@ -156,7 +156,7 @@ func newTransferLeaderCommand(f *cli.Factory) *cobra.Command {
 leader's host. Without --id, the voter with the most up-to-date log is chosen.`,
 		Example: `ctl operator raft transfer-leader
 ctl operator raft transfer-leader -id 8b1d9a3e-0a57-4f10-9ccd-c2dcdd3e9e6a`,
-		Args: cli.NoArguments,
+		Args: cli.IgnoreArguments,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			client, err := conn.Client()
 			if err != nil {

@@ -32,6 +32,9 @@ exclude proxies, gateways and the built-in consul service.`,
 ctl operator usage instances -all-datacenters -format json`,
 		Args: cli.NoArguments,
 		RunE: func(cmd *cobra.Command, _ []string) error {
+			if o.billable && o.connect {
+				return cli.Usagef(cmd, "-billable and -connect are mutually exclusive")
+			}
 			client, err := o.conn.Client()
 			if err != nil {
 				return err
@@ -52,7 +55,7 @@ ctl operator usage instances -all-datacenters -format json`,
 		},
 	}
 	cmd.Flags().BoolVar(&o.allDatacenters, "all-datacenters", false, "include all datacenters")
-	cmd.Flags().BoolVar(&o.billable, "billable", false, "show only billable instances")
+	cmd.Flags().BoolVar(&o.billable, "billable", false, "show only billable instances and nodes")
 	cmd.Flags().BoolVar(&o.connect, "connect", false, "show only service mesh instances")
 	o.out = f.Output(cmd)
 	o.conn = f.ConnectServer(cmd)
@@ -100,12 +103,12 @@ var usageView = cli.View[datacenterUsage]{
 
 // writeUsageTables writes the same tables as Consul's command. With -all-datacenters they have a datacenter column.
 func (o *usageOptions) writeUsageTables(out io.Writer, rows []datacenterUsage) error {
-	w := tabwriter.NewWriter(out, 0, 0, 2, ' ', 0)
+	w := tabwriter.NewWriter(out, 0, 0, 6, ' ', 0)
 	var services, billable, nodes int
 	for _, u := range rows {
 		services, billable, nodes = services+u.Services, billable+u.BillableServiceInstances, nodes+u.Nodes
 	}
-	if o.billable || !o.connect {
+	if !o.connect {
 		fmt.Fprintf(w, "Billable Service Instances Total: %d\n", billable)
 		for _, u := range rows {
 			fmt.Fprintf(w, "%s Billable Service Instances: %d\n", u.Datacenter, u.BillableServiceInstances)
@@ -116,23 +119,28 @@ func (o *usageOptions) writeUsageTables(out io.Writer, rows []datacenterUsage) e
 			o.writeTableRow(w, u.Datacenter, u.Services, u.BillableServiceInstances)
 		}
 		if o.allDatacenters {
+			o.writeTableRow(w, "", "", "")
 			o.writeTableRow(w, "Total", services, billable)
 		}
-	}
-	if !o.billable && !o.connect {
-		fmt.Fprintln(w, "\nNodes\nDatacenter\tCount")
+		fmt.Fprintln(w, "\n\nNodes\nDatacenter\tCount")
 		for _, u := range rows {
 			fmt.Fprintf(w, "%s\t%d\n", u.Datacenter, u.Nodes)
 		}
-		fmt.Fprintf(w, "Total\t%d\n\n", nodes)
+		fmt.Fprintf(w, "\t\nTotal\t%d\n\n\n", nodes)
 	}
-	if o.connect || !o.billable {
+	if !o.billable {
+		total := 0
 		fmt.Fprintln(w, "Connect Services")
 		o.writeTableRow(w, "Datacenter", "Type", "Service instances")
 		for _, u := range rows {
 			for _, kind := range slices.Sorted(maps.Keys(u.ConnectServiceInstances)) {
 				o.writeTableRow(w, u.Datacenter, kind, u.ConnectServiceInstances[kind])
+				total += u.ConnectServiceInstances[kind]
 			}
+		}
+		if o.allDatacenters {
+			o.writeTableRow(w, "", "", "")
+			o.writeTableRow(w, "Total", "", total)
 		}
 	}
 	return w.Flush()

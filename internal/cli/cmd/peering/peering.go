@@ -11,7 +11,6 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"time"
 
 	"github.com/ctl-sh/ctl/internal/cli"
 	"github.com/ctl-sh/ctl/internal/util/iostreams"
@@ -37,7 +36,8 @@ var peeringView = cli.View[*api.Peering]{
 		{Name: "Exported Svcs", Value: func(p *api.Peering) string { return strconv.Itoa(len(p.StreamStatus.ExportedServices)) }},
 		{Name: "Meta", Value: func(p *api.Peering) string { return strings.Join(formatMetaPairs(p.Meta), ",") }},
 	},
-	Name: peeringName,
+	Name:   peeringName,
+	Indent: cli.NoIndent,
 }
 
 func peeringName(p *api.Peering) string { return p.Name }
@@ -73,15 +73,15 @@ func addNameFlag(cmd *cobra.Command) (name *string, requireName func() error) {
 	}
 }
 
-func addMetaFlag(cmd *cobra.Command) *map[string]string {
-	meta := cmd.Flags().StringToString("meta", nil, "metadata for the peering, as `KEY=VALUE`; can be repeated")
-	cmd.Flags().Lookup("meta").DefValue = "" // help would show "(default [])"
+func addMetaFlag(cmd *cobra.Command) *cli.KeyValues {
+	meta := new(cli.KeyValues)
+	cmd.Flags().Var(meta, "meta", "metadata for the peering, as `KEY=VALUE`; can be repeated")
 	return meta
 }
 
 func newGenerateTokenCommand(f *cli.Factory) *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "generate-token [options]", Short: "Generate a peering token for another cluster", Args: cli.NoArguments,
+		Use: "generate-token [options]", Short: "Generate a peering token for another cluster", Args: cli.IgnoreArguments,
 		Long: `Generate and print a peering token that another cluster can use to peer with
 this one. The token can be used only once. Generating a new token invalidates
 any unused token for the same peer name. Keep the token secret: the first
@@ -113,7 +113,7 @@ The servers in this cluster must have ports.grpc_tls set.`,
 		if err != nil {
 			return cli.Failf("Error generating peering token for %s: %w", *name, err)
 		}
-		columns := cli.View[*api.PeeringGenerateTokenResponse]{Columns: []cli.Column[*api.PeeringGenerateTokenResponse]{
+		columns := cli.View[*api.PeeringGenerateTokenResponse]{Indent: cli.NoIndent, Columns: []cli.Column[*api.PeeringGenerateTokenResponse]{
 			{Name: "PeeringToken", Value: func(r *api.PeeringGenerateTokenResponse) string { return r.PeeringToken }},
 		}}
 		return cli.ShowDocument(out, columns, resp, []*api.PeeringGenerateTokenResponse{resp}, func(w io.Writer) error {
@@ -128,7 +128,7 @@ The servers in this cluster must have ports.grpc_tls set.`,
 
 func newEstablishCommand(f *cli.Factory) *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "establish [options]", Short: "Establish a peering using a peering token", Args: cli.NoArguments,
+		Use: "establish [options]", Short: "Establish a peering using a peering token", Args: cli.IgnoreArguments,
 		Long: `Establish a peering with the cluster that generated the token. The servers in
 this cluster must be able to reach the addresses in the token. The peering is
 ready when "ctl peering list" shows it as ACTIVE.`,
@@ -171,7 +171,7 @@ ready when "ctl peering list" shows it as ACTIVE.`,
 
 func newListCommand(f *cli.Factory) *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "list [options]", Short: "List peering connections", Args: cli.NoArguments,
+		Use: "list [options]", Short: "List peering connections", Args: cli.IgnoreArguments,
 		Example: "ctl peering list",
 	}
 	out, conn := f.Output(cmd), f.ConnectServer(cmd)
@@ -181,12 +181,12 @@ func newListCommand(f *cli.Factory) *cobra.Command {
 		if err != nil {
 			return err
 		}
-		_, err = cli.Read(cmd.Context(), watch, peeringView, peeringName, func(q *api.QueryOptions) ([]*api.Peering, *api.QueryMeta, error) {
+		_, err = cli.ReadDocument(cmd.Context(), watch, peeringView, peeringName, func(q *api.QueryOptions) (cli.Document[*api.Peering], *api.QueryMeta, error) {
 			all, meta, err := client.Peerings().List(cmd.Context(), q)
 			if err != nil {
 				err = cli.Failf("Error listing peerings: %w", err)
 			}
-			return all, meta, err
+			return cli.Document[*api.Peering]{JSON: append([]*api.Peering{}, all...), Rows: all}, meta, err
 		})
 		return err
 	}
@@ -210,7 +210,7 @@ func fetchPeering(cmd *cobra.Command, conn *cli.Conn, name string, q *api.QueryO
 
 func newReadCommand(f *cli.Factory) *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "read [options]", Short: "Show the details of a peering connection", Args: cli.NoArguments,
+		Use: "read [options]", Short: "Show the details of a peering connection", Args: cli.IgnoreArguments,
 		Example: "ctl peering read -name east",
 	}
 	name, requireName := addNameFlag(cmd)
@@ -245,23 +245,15 @@ func writePeeringDetails(w io.Writer, p *api.Peering) error {
 	}
 	s := p.StreamStatus
 	fmt.Fprintf(&b, "\nImported Services: %d\nExported Services: %d\n", len(s.ImportedServices), len(s.ExportedServices))
-	fmt.Fprintf(&b, "\nLast Heartbeat:    %s\nLast Send:         %s\nLast Receive:      %s\n", formatOptionalTime(s.LastHeartbeat), formatOptionalTime(s.LastSend), formatOptionalTime(s.LastReceive))
-	fmt.Fprintf(&b, "\nCreate Index: %d\nModify Index: %d\n", p.CreateIndex, p.ModifyIndex)
+	fmt.Fprintf(&b, "\nLast Heartbeat:    %v\nLast Send:         %v\nLast Receive:      %v\n", s.LastHeartbeat, s.LastSend, s.LastReceive)
+	fmt.Fprintf(&b, "\nCreate Index: %d\nModify Index: %d\n\n", p.CreateIndex, p.ModifyIndex)
 	_, err := io.WriteString(w, b.String())
 	return err
 }
 
-// formatOptionalTime returns t as local time, or "-" if it is nil.
-func formatOptionalTime(t *time.Time) string {
-	if t == nil {
-		return "-"
-	}
-	return t.Local().Format(time.RFC3339)
-}
-
 func newExportedServicesCommand(f *cli.Factory) *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "exported-services [options]", Short: "List the services exported to a peer", Args: cli.NoArguments,
+		Use: "exported-services [options]", Short: "List the services exported to a peer", Args: cli.IgnoreArguments,
 		Long:    "List the services exported to a peer. To change them, edit the exported-services\nconfig entry.",
 		Example: "ctl peering exported-services -name east",
 	}
@@ -288,7 +280,7 @@ func newExportedServicesCommand(f *cli.Factory) *cobra.Command {
 
 func newDeleteCommand(f *cli.Factory) *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "delete [options]", Short: "Delete a peering connection", Args: cli.NoArguments,
+		Use: "delete [options]", Short: "Delete a peering connection", Args: cli.IgnoreArguments,
 		Long: `Delete a peering connection. Both clusters remove the services they imported
 from each other. The peer lists the peering as TERMINATED until you delete it
 there as well.`,

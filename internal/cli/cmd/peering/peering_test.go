@@ -21,7 +21,7 @@ func TestCommands(t *testing.T) {
 		{Name: "read", Args: "peering read -name east", Responses: map[string]clitest.Response{"GET /v1/peering/east": {Body: east}},
 			Out: "Name:         east\nID:           1\nState:        ACTIVE\nMeta:\n    a=1\n    b=2\n\nPeer ID:               2\nPeer Server Name:      server.dc1.peering.x.consul\n" +
 				"Peer CA Pems:          1\nPeer Server Addresses:\n    10.0.0.1:8503\n\nImported Services: 2\nExported Services: 1\n\n" +
-				"Last Heartbeat:    -\nLast Send:         -\nLast Receive:      -\n\nCreate Index: 3\nModify Index: 4\n"},
+				"Last Heartbeat:    <nil>\nLast Send:         <nil>\nLast Receive:      <nil>\n\nCreate Index: 3\nModify Index: 4\n\n"},
 		{Name: "read an unknown one", Args: "peering read -name east", Responses: map[string]clitest.Response{"GET /v1/peering/east": none}, Err: "No peering with name east found.", Code: 1},
 		{Name: "read without a name", Args: "peering read", Err: "Missing the required -name flag", Code: 1},
 		{Name: "exported services", Args: "peering exported-services -name east", Responses: map[string]clitest.Response{"GET /v1/peering/east": {Body: east}}, Out: "Service\napi\n"},

@@ -24,7 +24,7 @@ runtime. If the files are invalid, the agent keeps its current settings and the
 command reports the error. The command also lists any changed settings that
 require a restart. Sending SIGHUP to the agent triggers the same reload.`,
 		Example: `ctl validate /etc/ctl.d && ctl reload`,
-		Args:    cli.NoArguments,
+		Args:    cli.IgnoreArguments,
 		RunE: func(*cobra.Command, []string) error {
 			client, err := conn.Client()
 			if err != nil {

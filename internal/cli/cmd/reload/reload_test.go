@@ -19,6 +19,6 @@ func TestReload(t *testing.T) {
 			Responses: map[string]clitest.Response{url: {Status: 500, Body: "server.json:3:5: servr: no such key"}},
 			Err:       "Error reloading: Unexpected response code: 500 (server.json:3:5: servr: no such key)\n",
 		},
-		{Name: "argument", Args: "reload x", Code: 1, Err: "Too many arguments (expected 0, got 1)\n"},
+		{Name: "argument", Args: "reload x", Code: 1, Err: "Warning: ignoring 1 unexpected argument\nError"},
 	})
 }

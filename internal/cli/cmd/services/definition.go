@@ -50,7 +50,7 @@ func loadDefinitions(f *cli.Factory, paths []string) ([]*serviceDefinition, erro
 			return nil, err
 		}
 		if len(more) == 0 {
-			return nil, fmt.Errorf("no service definitions found in %s", path)
+			fmt.Fprintf(f.Streams.Err, "Warning: no service definitions found in %s\n", path)
 		}
 		list = append(list, more...)
 	}

@@ -18,7 +18,7 @@ const exportedServicesEntryName = "default"
 
 func newExportCommand(f *cli.Factory) *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "export [options]", Short: "Export a service to cluster peers", Args: cli.NoArguments,
+		Use: "export [options]", Short: "Export a service to cluster peers", Args: cli.IgnoreArguments,
 		Long: `Export a service to cluster peers. The command adds each peer as a consumer in
 the exported-services config entry. To remove a consumer, update the entry with
 "ctl config write". To set up cluster peering, use "ctl peering".`,
@@ -26,6 +26,8 @@ the exported-services config entry. To remove a consumer, update the entry with
 	}
 	name := cmd.Flags().String("name", "", "`NAME` of the service to export (required)")
 	peers := cmd.Flags().StringSlice("consumer-peers", nil, "comma-separated list of `PEERS` to export the service to (required)")
+	partitions := cmd.Flags().String("consumer-partitions", "", "accepted for compatibility; has no effect")
+	cmd.Flags().Lookup("consumer-partitions").Hidden = true
 	conn := f.ConnectServer(cmd)
 	conn.CompleteFlag(cmd, "name", agentconn.ServiceNames)
 	var change *cli.Change
@@ -33,8 +35,16 @@ the exported-services config entry. To remove a consumer, update the entry with
 		if *name == "" {
 			return cli.Usagef(cmd, "Missing the required -name flag")
 		}
-		if len(*peers) == 0 {
+		if *partitions != "" {
+			cli.Warnf(cmd, "-consumer-partitions has no effect because admin partitions are not supported")
+		}
+		switch {
+		case len(*peers) == 0 && *partitions != "":
+			return nil
+		case len(*peers) == 0:
 			return cli.Usagef(cmd, "Missing the required -consumer-peers flag")
+		case slices.Contains(*peers, ""):
+			return cli.Usagef(cmd, "-consumer-peers contains an empty name")
 		}
 		client, err := conn.Client()
 		if err != nil {
@@ -117,7 +127,7 @@ func addConsumers(entry *api.ExportedServicesConfigEntry, serviceName string, pe
 
 func newExportedServicesCommand(f *cli.Factory) *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "exported-services [options]", Short: "List the services exported to cluster peers", Args: cli.NoArguments,
+		Use: "exported-services [options]", Short: "List the services exported to cluster peers", Args: cli.IgnoreArguments,
 		Example: "ctl services exported-services",
 	}
 	out, conn := f.Output(cmd), f.ConnectServer(cmd)

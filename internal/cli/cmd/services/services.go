@@ -86,7 +86,7 @@ ctl services register web.json db.hcl`,
 	flags.StringVar(&o.check.TCP, "check-tcp", "", "add a TCP health check for this `HOST:PORT`")
 	flags.StringVar(&o.check.TTL, "check-ttl", "", "add a TTL health check that the service must update within this `DURATION`")
 	flags.StringVar(&o.check.Interval, "check-interval", "", "`DURATION` between HTTP or TCP health checks (default 10s)")
-	o.conn = f.Connect(cmd)
+	o.conn = f.ConnectServer(cmd)
 	o.change = f.Change(cmd, o.conn)
 	return cmd
 }
@@ -97,6 +97,9 @@ func (o *registerOptions) runRegister(cmd *cobra.Command, args []string) error {
 	// Without any service flag, the argument is more likely a mistyped directory than a service.
 	if o.name == "" && isServiceArgument(args) && len(o.changedServiceFlags(cmd)) > 0 {
 		o.name, args = args[0], nil
+	}
+	if len(args) > 0 && o.name != "" {
+		return cli.Usagef(cmd, "specify either -name or files, not both")
 	}
 	if len(args) > 0 {
 		if ignored := o.changedServiceFlags(cmd); len(ignored) > 0 {
@@ -211,7 +214,7 @@ ctl services deregister web.json`,
 	}
 	cmd.Flags().StringVar(&id, "id", "", "`ID` of the service")
 	cmd.Flags().StringVar(&node, "node", "", "`NODE` that the service runs on (default: the agent's node)")
-	conn = f.Connect(cmd)
+	conn = f.ConnectServer(cmd)
 	change = f.Change(cmd, conn)
 	conn.CompleteFlag(cmd, "id", agentconn.InstanceIDs)
 	return cmd

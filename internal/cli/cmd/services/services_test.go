@@ -70,8 +70,8 @@ func TestRegister(t *testing.T) {
 			}
 		})
 	}
-	r, requests := runAndRecordRequests(t, "services", "register", "-name=x", "-tag=a", json)
-	if r.Code != 0 || r.Out != "Registered service: kv\n" || len(requests) != 1 || r.Err != "Warning: -name, -tag ignored: flags do not apply to services defined in files\n" {
+	r, requests := runAndRecordRequests(t, "services", "register", "-id=x", "-tag=a", json)
+	if r.Code != 0 || r.Out != "Registered service: kv\n" || len(requests) != 1 || r.Err != "Warning: -id, -tag ignored: flags do not apply to services defined in files\n" {
 		t.Errorf("flags beside a file: %+v %+v", r, requests)
 	}
 	if r, requests := runAndRecordRequests(t, "services", "deregister", hcl); r.Out != "Deregistered service: web1\nDeregistered service: db\n" || len(requests) != 2 {
@@ -180,7 +180,7 @@ func TestServiceAsArgument(t *testing.T) {
 		{"register web --port 80", register + ` {"Name":"web","Port":80}`, ""},
 		{"register conf -port 80", register + ` {"name":"db"}`, "-port ignored"},
 		{"register web", "", "use `-name web`"},
-		{"register web -name db", "", "web: cannot read"},
+		{"register web -name db", "", "either -name or files"},
 		{"register web db -port 80", "", "web: cannot read"},
 		{"register web.json -port 80", "", "web.json: cannot read"},
 		{"register ./web -port 80", "", "web: cannot read"},

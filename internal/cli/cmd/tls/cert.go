@@ -17,7 +17,7 @@ import (
 const domainPlaceholder = "#DOMAIN#"
 
 var (
-	datacenterNamePattern = lazyregexp.New(`^[a-z0-9-]+$`)
+	datacenterNamePattern = lazyregexp.New(`^[a-z0-9_-]+$`)
 	dnsNamePattern        = lazyregexp.New(`^(\*\.)?[A-Za-z0-9_-]+(\.[A-Za-z0-9_-]+)*$`)
 )
 
@@ -49,7 +49,7 @@ func newCertCreateCommand(f *cli.Factory) *cobra.Command {
 		Example: `ctl tls cert create -server -dc dc1
 ctl tls cert create -client -node web1 -additional-ipaddress 10.0.0.7
 ctl tls cert create -cli`,
-		Args: cli.NoArguments,
+		Args: cli.IgnoreArguments,
 		RunE: func(cmd *cobra.Command, _ []string) error { return o.runCertCreate(cmd) },
 	}
 	fl := cmd.Flags()
@@ -92,7 +92,7 @@ func (o *certOptions) buildCertRequest(cmd *cobra.Command) (certgen.Options, err
 	case o.days <= 0:
 		return none, cli.Usagef(cmd, "-days must be a positive number, not %d", o.days)
 	case !datacenterNamePattern().MatchString(dc):
-		return none, cli.Usagef(cmd, "-dc %q is not valid in a certificate name; use only letters, digits and hyphens", o.datacenter)
+		return none, cli.Usagef(cmd, "-dc %q is not valid in a certificate name; use only letters, digits, hyphens and underscores", o.datacenter)
 	case o.node != "" && role == certgen.CLI:
 		return none, cli.Usagef(cmd, "-node requires -server or -client")
 	case o.node != "" && !dnsNamePattern().MatchString(o.node), role == certgen.Client && strings.Contains(o.node, "*"):
@@ -100,8 +100,11 @@ func (o *certOptions) buildCertRequest(cmd *cobra.Command) (certgen.Options, err
 	}
 	out := certgen.Options{Role: role, Datacenter: dc, Domain: domain, Node: o.node, Validity: time.Duration(o.days) * day}
 	for _, name := range o.dnsNames {
-		if name = strings.TrimSuffix(strings.TrimSpace(name), "."); !dnsNamePattern().MatchString(name) {
-			return none, cli.Usagef(cmd, "-additional-dnsname %q is not a valid DNS name", name)
+		if name = strings.TrimSuffix(strings.TrimSpace(name), "."); name == "" {
+			continue
+		}
+		if !dnsNamePattern().MatchString(name) {
+			cli.Warnf(cmd, "-additional-dnsname %q is not a valid DNS name", name)
 		}
 		matchesServer := strings.HasPrefix(strings.ToLower(name), "server.") || strings.EqualFold(name, "*."+dc+"."+domain)
 		if role != certgen.Server && matchesServer {
@@ -110,6 +113,9 @@ func (o *certOptions) buildCertRequest(cmd *cobra.Command) (certgen.Options, err
 		out.DNSNames = append(out.DNSNames, name)
 	}
 	for _, text := range o.addresses {
+		if text == "" {
+			continue
+		}
 		ip := net.ParseIP(strings.TrimSpace(text))
 		if ip == nil {
 			return none, cli.Usagef(cmd, "-additional-ipaddress %q is not an IP address", text)
@@ -124,8 +130,8 @@ func (o *certOptions) runCertCreate(cmd *cobra.Command) error {
 	if err != nil {
 		return err
 	}
-	caFile := strings.ReplaceAll(o.ca, domainPlaceholder, req.Domain)
-	caKeyFile := strings.ReplaceAll(o.key, domainPlaceholder, req.Domain)
+	caFile := strings.ReplaceAll(o.ca, domainPlaceholder, o.domain)
+	caKeyFile := strings.ReplaceAll(o.key, domainPlaceholder, o.domain)
 	ca, err := loadCA(caFile, caKeyFile)
 	if err != nil {
 		return err
@@ -134,7 +140,7 @@ func (o *certOptions) runCertCreate(cmd *cobra.Command) error {
 		fmt.Fprintf(o.f.Streams.Err, "==> WARNING: %s expires on %s; this certificate will stop working at the same time\n",
 			caFile, ca.Cert.NotAfter.Format(time.DateOnly))
 	}
-	certFile, keyFile, err := nextUnusedFileNames(fmt.Sprintf("%s-%s-%s", req.Datacenter, req.Role, req.Domain))
+	certFile, keyFile, err := nextUnusedFileNames(fmt.Sprintf("%s-%s-%s", o.datacenter, req.Role, o.domain))
 	if err != nil {
 		return err
 	}

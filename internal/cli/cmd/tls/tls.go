@@ -6,6 +6,7 @@
 package tls
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -54,7 +55,7 @@ not the key. The key can sign certificates for new servers, so do not store it
 on cluster hosts.`,
 		Example: `ctl tls ca create
 ctl tls ca create -domain example -days 3650 -name-constraint`,
-		Args: cli.NoArguments,
+		Args: cli.IgnoreArguments,
 		RunE: func(cmd *cobra.Command, _ []string) error { return o.runCACreate(cmd) },
 	}
 	fl := cmd.Flags()
@@ -70,7 +71,8 @@ ctl tls ca create -domain example -days 3650 -name-constraint`,
 }
 
 func (o *caOptions) runCACreate(cmd *cobra.Command) error {
-	if o.days <= 0 {
+	o.days = cmp.Or(o.days, 365) // as in Consul
+	if o.days < 0 {
 		return cli.Usagef(cmd, "-days must be a positive number, not %d", o.days)
 	}
 	domain, err := parseDomainFlag(cmd, o.domain)
@@ -78,13 +80,13 @@ func (o *caOptions) runCACreate(cmd *cobra.Command) error {
 		return err
 	}
 	if len(o.constraints) > 0 && !o.constrain {
-		return cli.Usagef(cmd, "-additional-name-constraint requires -name-constraint")
+		cli.Warnf(cmd, "-additional-name-constraint has no effect without -name-constraint")
 	}
 	var allowed []string
 	if o.constrain {
 		allowed = append([]string{domain, "localhost"}, o.constraints...)
 	}
-	certFile, keyFile := domain+"-agent-ca.pem", domain+"-agent-ca-key.pem"
+	certFile, keyFile := o.domain+"-agent-ca.pem", o.domain+"-agent-ca-key.pem"
 	if err := checkFilesAbsent(certFile, keyFile); err != nil {
 		return err
 	}

@@ -38,7 +38,7 @@ func TestCreateAndInspect(t *testing.T) {
 		t.Errorf("cert create -server: %q", got.Out)
 	}
 	mustRunTLS(t, "cert", "create", "-server", "-node", "n7")
-	if got := mustRunTLS(t, "cert", "create", "-client", "-dc", "DC2"); strings.Contains(got.Out, "WARNING") || !strings.Contains(got.Out, "dc2-client-consul-0.pem") {
+	if got := mustRunTLS(t, "cert", "create", "-client", "-dc", "dc2", "-additional-dnsname", "", "-additional-ipaddress", ""); strings.Contains(got.Out, "WARNING") || !strings.Contains(got.Out, "dc2-client-consul-0.pem") {
 		t.Errorf("cert create -client: %q", got.Out)
 	}
 	mustRunTLS(t, "cert", "create", "-cli")
@@ -122,22 +122,19 @@ func TestBadInput(t *testing.T) {
 		want string
 	}{
 		{"authority twice", []string{"ca", "create"}, "consul-agent-ca.pem already exists."},
-		{"no days", []string{"ca", "create", "-domain", "d", "-days", "0"}, "-days must be a positive number"},
+		{"negative days", []string{"ca", "create", "-domain", "d", "-days", "-1"}, "-days must be a positive number"},
 		{"domain with a slash", []string{"ca", "create", "-domain", "a/b"}, `-domain "a/b" is not`},
-		{"constraint without constraints", []string{"ca", "create", "-domain", "d", "-additional-name-constraint", "x"}, "requires -name-constraint"},
 		{"no role", []string{"cert", "create"}, "Please provide either -server, -client, or -cli"},
 		{"two roles", []string{"cert", "create", "-server", "-cli"}, "Please provide either -server, -client, or -cli"},
 		{"node of the command line", []string{"cert", "create", "-cli", "-node", "x"}, "-node requires -server or -client"},
 		{"wildcard as the node of a client", []string{"cert", "create", "-client", "-node", "*.x"}, "is not valid in a certificate name"},
 		{"wildcard that matches the servers", []string{"cert", "create", "-client", "-additional-dnsname", "*.DC1.consul"}, "identifies a server"},
 		{"no address", []string{"cert", "create", "-client", "-additional-ipaddress", "10.0.0"}, `"10.0.0" is not an IP address`},
-		{"no DNS name", []string{"cert", "create", "-client", "-additional-dnsname", "a b"}, `"a b" is not a valid DNS name`},
 		{"client that calls itself a server", []string{"cert", "create", "-client", "-additional-dnsname", "server.dc1.consul"}, "is not allowed in a -client certificate"},
-		{"datacenter with an underscore", []string{"cert", "create", "-server", "-dc", "a_b"}, "is not valid in a certificate name"},
+		{"datacenter with a slash", []string{"cert", "create", "-server", "-dc", "a/b"}, "is not valid in a certificate name"},
 		{"no such authority", []string{"cert", "create", "-server", "-domain", "gone"}, "gone-agent-ca.pem: no such file"},
 		{"key of another authority", []string{"cert", "create", "-server", "-key", "other-agent-ca-key.pem"}, "does not match certificate"},
 		{"outside of the constraints", []string{"cert", "create", "-client", "-domain", "strict", "-additional-dnsname", "www.test"}, "www.test"},
-		{"argument", []string{"ca", "create", "x"}, "Too many arguments"},
 		{"inspect nothing", []string{"inspect"}, "specify at least one file"},
 		{"inspect no file", []string{"inspect", "gone.pem"}, "no such file"},
 		{"inspect a key", []string{"inspect", "consul-agent-ca-key.pem"}, "a private key but no certificate"},
@@ -235,6 +232,17 @@ func TestFormatDuration(t *testing.T) {
 	for d, want := range map[time.Duration]string{90 * time.Minute: "1h30m0s", 49 * time.Hour: "2 days", 365 * day: "365 days"} {
 		if got := formatDuration(d); got != want {
 			t.Errorf("%v: got %q", d, got)
+		}
+	}
+}
+
+func TestFileNamesKeepTheSpellingOfFlags(t *testing.T) {
+	t.Chdir(t.TempDir())
+	mustRunTLS(t, "ca", "create", "-domain", "Example.", "-days", "0", "-additional-name-constraint", "x")
+	got := mustRunTLS(t, "cert", "create", "-server", "-domain", "Example.", "-dc", "DC_1")
+	for _, want := range []string{"Using Example.-agent-ca.pem", "Saved DC_1-server-Example.-0.pem"} {
+		if !strings.Contains(got.Out, want) {
+			t.Errorf("got %q, want it to contain %q", got.Out, want)
 		}
 	}
 }

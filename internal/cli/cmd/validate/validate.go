@@ -75,7 +75,7 @@ func (o *validateOptions) runValidate(cmd *cobra.Command, paths []string) error 
 	}
 	if !o.quiet || err != nil {
 		for _, w := range warnings {
-			fmt.Fprintln(o.f.Streams.Out, "warning:", w)
+			fmt.Fprintln(o.f.Streams.Err, "warning:", w)
 		}
 	}
 	if err != nil {

@@ -41,7 +41,7 @@ func TestValidate(t *testing.T) {
 		{"valid", "@/good.json", 0, "Configuration is valid!\n", "", false},
 		{"valid and quiet", "-quiet @/good.json", 0, "", "", true},
 		{"directory of both formats", "@/dir", 0, "Configuration is valid!\n", "", false},
-		{"warnings come first", "@/warns.json", 0, "warning: @/warns.json:1:", "", false},
+		{"warnings go to stderr", "@/warns.json", 0, "Configuration is valid!\n", "warning: @/warns.json:1:", false},
 		{"warnings and quiet", "-quiet @/warns.json", 0, "", "", true},
 		{"unknown key", "@/bad.json", 1, "", "Config validation failed: @/bad.json:1:", true},
 		{"nearest key", "@/bad.json", 1, "", `did you mean "server"?`, true},
@@ -64,7 +64,8 @@ func TestValidate(t *testing.T) {
 			if !strings.Contains(got.Out, here(c.out)) || (c.quiet && got.Out != "") {
 				t.Errorf("standard output %q, want %q", got.Out, here(c.out))
 			}
-			if !strings.Contains(got.Err, here(c.err)) || (c.err == "") != (got.Err == "") {
+			onlyWarnings := !c.quiet && strings.HasPrefix(got.Err, "warning: ") // they depend on the host
+			if !strings.Contains(got.Err, here(c.err)) || c.err == "" && got.Err != "" && !onlyWarnings {
 				t.Errorf("standard error %q, want %q", got.Err, here(c.err))
 			}
 		})
@@ -152,7 +153,7 @@ func TestShippedConfigurations(t *testing.T) {
 		t.Run(filepath.Base(path), func(t *testing.T) {
 			got := clitest.Do(t, NewCommand, clitest.Run{Args: []string{"validate", path}})
 			// Certificates are created by the operator.
-			noCertificate := strings.HasPrefix(got.Err, "Config validation failed: tls.") && strings.HasSuffix(got.Err, "/tls/consul-agent-ca.pem: no such file or directory\n")
+			noCertificate := strings.Contains(got.Err, "Config validation failed: tls.") && strings.HasSuffix(got.Err, "/tls/consul-agent-ca.pem: no such file or directory\n")
 			if got.Code != 0 && !noCertificate {
 				t.Errorf("exit code %d: %s", got.Code, got.Err)
 			}

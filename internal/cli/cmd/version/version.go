@@ -34,7 +34,7 @@ func NewCommand(f *cli.Factory) *cobra.Command {
 		Long:  "Show the ctl version and the Consul version that it is compatible with.",
 		Example: `ctl version
 ctl version -format json`,
-		Args: cli.NoArguments,
+		Args: cli.IgnoreArguments,
 		RunE: func(*cobra.Command, []string) error {
 			p := protocolVersions{Default: 2, Min: 2, Max: 3}
 			i := versionInfo{Version: buildinfo.ConsulCompat, CtlVersion: f.Build.Version, Revision: f.Build.Commit, BuildDate: f.Build.Date, RPC: p}

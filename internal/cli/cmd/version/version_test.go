@@ -46,7 +46,7 @@ Protocol 2 spoken by default, understands 2 to 3
 			}
 		})
 	}
-	if got := clitest.Do(t, NewCommand, clitest.Run{Args: []string{"version", "x"}}); got.Code != 1 {
+	if got := clitest.Do(t, NewCommand, clitest.Run{Args: []string{"version", "x"}}); got.Code != 0 {
 		t.Errorf("with an argument: exit code %d", got.Code)
 	}
 }

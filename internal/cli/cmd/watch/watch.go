@@ -62,6 +62,7 @@ ctl watch -type=nodes -post http://127.0.0.1:9000/nodes`,
 	flags.StringVar(&o.plan.Service, "service", "", "service `NAME` to watch (for -type=service or -type=checks)")
 	flags.StringArrayVar(&o.plan.Tags, "tag", nil, "only include instances with this `TAG`; can be repeated")
 	flags.BoolVar(&o.plan.PassingOnly, "passingonly", false, "only include instances that pass all their checks")
+	argv.AllowSeparateValue(flags.Lookup("passingonly"))
 	flags.StringVar(&o.plan.State, "state", "", "check `STATE` to watch: any, passing, warning or critical")
 	flags.StringVar(&o.plan.ServiceID, "service-id", "", "`ID` of the local service to watch (for -type=agent_service)")
 	flags.StringVar(&o.plan.Name, "name", "", "event `NAME` to watch (for -type=event)")
