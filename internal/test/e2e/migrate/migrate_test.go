@@ -90,12 +90,16 @@ func (o *operator) command(line string) (*exec.Cmd, *syncBuffer) {
 	return cmd, out
 }
 
-// run runs a command to completion and returns its output.
+// run runs a command to completion and returns its output. The exit code must be 1 if objects were skipped.
 func (o *operator) run(line string) string {
 	o.t.Helper()
 	cmd, out := o.command(line)
-	if err := cmd.Run(); err != nil {
-		o.t.Fatalf("ctl %s: %v\n%s", line, err, out)
+	err, want := cmd.Run(), 0
+	if strings.Contains(out.String(), "Skipped ") && !strings.Contains(line, "-dry-run") {
+		want = 1
+	}
+	if cmd.ProcessState.ExitCode() != want {
+		o.t.Fatalf("ctl %s: %v, want exit code %d\n%s", line, err, want, out)
 	}
 	return out.String()
 }
