@@ -11,6 +11,7 @@ import (
 )
 
 func main() {
+	runAsInitIfProcess1()
 	f := cli.NewFactory()
 	f.Agent = agent.NewCommand
 	os.Exit(cmd.Main(context.Background(), f, os.Args[1:]))
