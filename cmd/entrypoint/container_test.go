@@ -7,6 +7,7 @@ import (
 	"net/netip"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 )
@@ -86,6 +87,14 @@ func TestLocalConfig(t *testing.T) {
 	_, err := fakeContainer(map[string]string{"CTL_LOCAL_CONFIG": "{}", "CTL_CONFIG_DIR": none, "CTL_DATA_DIR": none}).writeLocalConfig()
 	if err == nil || !strings.HasPrefix(err.Error(), "cannot write CTL_LOCAL_CONFIG to a file: open "+none) || !strings.Contains(err.Error(), "writable by user") {
 		t.Errorf("without both directories: %v, want the variable and what to do", err)
+	}
+}
+
+func TestAddedGroupsAreKept(t *testing.T) {
+	t.Parallel()
+	current, ofRoot := []int{0, 6, 998, 1000}, []string{"0", "6"}
+	if got, want := groupsToKeep(1000, current, ofRoot), []int{1000, 998}; !slices.Equal(got, want) {
+		t.Errorf("groupsToKeep(1000, %v, %v) = %v, want %v", current, ofRoot, got, want)
 	}
 }
 

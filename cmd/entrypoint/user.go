@@ -8,8 +8,11 @@ import (
 	"io"
 	"io/fs"
 	"os"
+	"os/user"
 	"path/filepath"
 	"runtime"
+	"slices"
+	"strconv"
 	"syscall"
 
 	"golang.org/x/sys/unix"
@@ -39,10 +42,37 @@ func (c container) dropPrivileges(warnings io.Writer) error {
 	if err := unix.Prctl(unix.PR_SET_KEEPCAPS, 1, 0, 0, 0); err != nil {
 		return fmt.Errorf("keep capabilities: %w", err)
 	}
-	if err := errors.Join(syscall.Setgroups([]int{gid}), syscall.Setgid(gid), syscall.Setuid(uid)); err != nil {
+	current, err := os.Getgroups()
+	if err != nil {
+		return fmt.Errorf("read groups: %w", err)
+	}
+	groups := groupsToKeep(gid, current, rootGroups())
+	if err := errors.Join(syscall.Setgroups(groups), syscall.Setgid(gid), syscall.Setuid(uid)); err != nil {
 		return fmt.Errorf("switch to user %d: %w", uid, err)
 	}
 	return c.allowPrivilegedPorts(warnings)
+}
+
+// groupsToKeep returns gid and the current groups that were added to the container, such as the group of the Docker
+// socket. It omits group 0 and ofRoot, the groups that the process has only because it is root.
+func groupsToKeep(gid int, current []int, ofRoot []string) []int {
+	groups := []int{gid}
+	for _, g := range current {
+		if g != 0 && g != gid && !slices.Contains(ofRoot, strconv.Itoa(g)) {
+			groups = append(groups, g)
+		}
+	}
+	return groups
+}
+
+// rootGroups returns the IDs of the groups that the image assigns to root, such as disk in Alpine.
+func rootGroups() []string {
+	root, err := user.LookupId("0")
+	if err != nil {
+		return nil // the container runtime finds none either
+	}
+	ids, _ := root.GroupIds() // likewise
+	return ids
 }
 
 // warnIfDataDirUnwritable only warns, because the agent may use another data directory.
