@@ -109,6 +109,10 @@ func (a *peeringAPI) routes() []httpapi.Route {
 		{Method: http.MethodPost, Pattern: "/v1/peering/token", Where: httpapi.Leader, Handle: a.handleGeneratePeeringToken, Unscoped: true},
 		{Method: http.MethodPost, Pattern: "/v1/peering/establish", Where: httpapi.Leader, Handle: a.handleEstablishPeering, Unscoped: true},
 		{Method: http.MethodGet, Pattern: "/v1/exported-services", Where: httpapi.Server, Handle: a.handleListExportedServices, Consistency: true},
+		{
+			Method: http.MethodGet, Pattern: "/v1/imported-services", Where: httpapi.Server,
+			Handle: a.handleListImportedServices, Consistency: true,
+		},
 		{Method: http.MethodGet, Pattern: peering.TrustedPath + "{service}", Where: httpapi.Server, Handle: a.handleListTrustedPeers, Consistency: true},
 		{Method: http.MethodGet, Pattern: "/v1/ctl/peering-servers", Where: httpapi.Leader, Handle: a.handleListGatewayForwardTargets, Unscoped: true},
 	}
@@ -345,6 +349,36 @@ func (a *peeringAPI) handleListExportedServices(ctx context.Context, r *httpapi.
 		}
 		slices.SortFunc(all, func(a, b *exportedService) int { return strings.Compare(a.Service, b.Service) })
 		return res, err
+	})
+	return &httpapi.Response{Meta: &meta, Body: all}, err
+}
+
+// importedService is an element of the response of /v1/imported-services.
+type importedService struct{ Service, SourcePeer string }
+
+// handleListImportedServices lists the services that peers export to this cluster, sorted by peer and name.
+func (a *peeringAPI) handleListImportedServices(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+	if err := authz.Require(ctx, a.Authz, r.Options.Token, authz.Mesh, "", authz.Read); err != nil {
+		return nil, err
+	}
+	var all []importedService
+	meta, err := a.Reader.Read(ctx, r.Options, func(ws store.WatchSet, tx *store.Txn) (query.Result, error) {
+		all = []importedService{}
+		peers, res, err := peering.List(ws, tx)
+		if err != nil {
+			return res, err
+		}
+		res.Index = max(res.Index, store.MaxIndex(tx, peering.TableImported))
+		for _, p := range peers {
+			services, err := peering.ImportedServices(ws, tx, p.Name)
+			if err != nil {
+				return res, err
+			}
+			for _, s := range services {
+				all = append(all, importedService{Service: s.Name, SourcePeer: p.Name})
+			}
+		}
+		return res, nil
 	})
 	return &httpapi.Response{Meta: &meta, Body: all}, err
 }

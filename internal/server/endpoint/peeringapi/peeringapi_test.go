@@ -301,6 +301,25 @@ func newPeeredClusters(t testing.TB) (a, b *cluster, stopA, stopB func()) {
 	return a, b, stopA, stopB
 }
 
+func TestListImportedServices(t *testing.T) {
+	t.Parallel()
+	a, b, _, _ := newPeeredClusters(t)
+	check := func(want string) {
+		t.Helper()
+		if status, got := b.do("GET /v1/imported-services"); status != 200 || strings.TrimSpace(got) != want {
+			t.Errorf("GET /v1/imported-services: got %d %s, want 200 %s", status, got, want)
+		}
+	}
+	check(`[]`)
+	a.registerInstance("n1", "web", api.Passing)
+	a.exportServices("b", "web")
+	b.awaitStatus("a", "web", "passing")
+	check(`[{"Service":"web","SourcePeer":"a"}]`)
+	a.exportServices("b")
+	b.awaitStatus("a", "web", "none")
+	check(`[]`)
+}
+
 func TestExportedServicesAreImported(t *testing.T) {
 	t.Parallel()
 	a, b, _, _ := newPeeredClusters(t)
@@ -651,6 +670,7 @@ func TestRequestsWithoutPermissions(t *testing.T) {
 	for _, request := range []string{
 		`GET /v1/peerings`, `GET /v1/peering/x`, `DELETE /v1/peering/x`, `POST /v1/peering/token {"PeerName":"x"}`,
 		`POST /v1/peering/establish {"PeerName":"x","PeeringToken":"` + b.generateToken("x") + `"}`, `GET /v1/exported-services`,
+		`GET /v1/imported-services`,
 	} {
 		if status, body := a.do(request); status != 403 || !strings.HasPrefix(body, "Permission denied") {
 			t.Errorf("%.60s: %d %s", request, status, body)
