@@ -84,6 +84,29 @@ func (v promotionPolicy) CalculatePromotionsAndDemotions(c *raftautopilot.Config
 	return changes
 }
 
+// Autopilot promotes servers in every pass, but removes failed servers only in one of passesPerRemoval passes, so that
+// a restarting server is more likely to keep its vote.
+const (
+	autopilotPassInterval = 2 * time.Second
+	passesPerRemoval      = 5
+)
+
+// spacedRemovals is a Promoter that allows removals in one of passesPerRemoval passes.
+type spacedRemovals struct {
+	raftautopilot.Promoter
+	passes atomic.Uint64
+}
+
+// FilterFailedServerRemovals implements raftautopilot.Promoter.
+func (p *spacedRemovals) FilterFailedServerRemovals(
+	c *raftautopilot.Config, s *raftautopilot.State, failed *raftautopilot.FailedServers,
+) *raftautopilot.FailedServers {
+	if p.passes.Add(1)%passesPerRemoval != 0 {
+		return &raftautopilot.FailedServers{}
+	}
+	return p.Promoter.FilterFailedServerRemovals(c, s, failed)
+}
+
 // guardedRaft is a Raft that checks voter changes before it makes them. It promotes only a server that is in the
 // configuration and responds:
 //

@@ -287,3 +287,14 @@ func TestActiveServerIsNotRemoved(t *testing.T) {
 		t.Errorf("remove a server that has left: %v", err)
 	}
 }
+
+func TestRemovalsAreSpaced(t *testing.T) {
+	t.Parallel()
+	p := &spacedRemovals{Promoter: raftautopilot.DefaultPromoter()}
+	failed := &raftautopilot.FailedServers{StaleVoters: []raft.ServerID{"a"}}
+	for pass, want := range []int{0, 0, 0, 0, 1, 0, 0, 0, 0, 1} {
+		if got := len(p.FilterFailedServerRemovals(nil, nil, failed).StaleVoters); got != want {
+			t.Errorf("pass %d: got %d removals, want %d", pass+1, got, want)
+		}
+	}
+}

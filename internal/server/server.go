@@ -260,7 +260,10 @@ func (s *Server) newAutopilotDelegate() *autopilotDelegate {
 	v.pilot = sync.OnceValue(func() *raftautopilot.Autopilot {
 		return raftautopilot.New(guardedRaft{s.node.Raft(), s.isResponsive, s.respondsAndHasNotLeft}, v,
 			raftautopilot.WithLogger(logging.NewHCLogger(s.log)),
-			raftautopilot.WithPromoter(promotionPolicy{raftautopilot.DefaultPromoter(), s.isResponsive}))
+			raftautopilot.WithReconcileInterval(autopilotPassInterval),
+			raftautopilot.WithPromoter(&spacedRemovals{
+				Promoter: promotionPolicy{raftautopilot.DefaultPromoter(), s.isResponsive},
+			}))
 	})
 	return v
 }
