@@ -85,6 +85,8 @@ func (a *Agent) initHTTPServer(rt *config.Runtime) error {
 		Logger:            a.componentLogger("agent.http"),
 		MaxConnsPerClient: rt.Limits.HTTPMaxConnsPerClient,
 		MaxHeaderBytes:    rt.Config.HTTP.MaxHeaderBytes,
+		ReadHeaderTimeout: rt.Config.HTTP.ReadHeaderTimeout,
+		IdleTimeout:       rt.Config.HTTP.IdleTimeout,
 	})
 	return nil
 }

@@ -29,8 +29,9 @@ func Schema() *schema.Schema { return configSchema() }
 // the default value, or derived, a description of how it is determined; flag, the equivalent command-line flag; reload,
 // if a reload applies a change; secret, if the value must never be shown; later, the unimplemented capability that it
 // needs (until then, setting it causes a warning); off, the values that enable nothing and cause no warning; named, if
-// the block accepts a label, which is ignored; definition, the type of the definitions in a list; debug, its name in
-// /v1/agent/self if different from the field's. The field comments are the reference documentation.
+// the block accepts a label, which is ignored; list, if a string may also be written as a list, which is joined with
+// commas; definition, the type of the definitions in a list; debug, its name in /v1/agent/self if different from the
+// field's. The field comments are the reference documentation.
 //
 // A Config is not modified after Load has returned it, so it may be read concurrently.
 type Config struct {

@@ -169,6 +169,11 @@ type HTTP struct {
 	UseCache bool `key:"use_cache" default:"true" debug:"HTTPUseCache"`
 	// Maximum total size of request headers, in bytes. If 0, the limit is 64 KiB.
 	MaxHeaderBytes int `key:"max_header_bytes" default:"0" debug:"HTTPMaxHeaderBytes"`
+	// Timeout for reading the request line and headers. Higher values let slow clients hold connections for longer.
+	ReadHeaderTimeout time.Duration `key:"read_header_timeout" default:"5s"`
+	// How long a connection stays open between requests. If this is shorter than a client's own idle timeout, the
+	// client can send a request on a connection that is being closed.
+	IdleTimeout time.Duration `key:"idle_timeout" default:"5m"`
 }
 
 // Performance configures the timing of Raft and of RPCs between agents.

@@ -40,6 +40,9 @@ type TLSDefaults struct {
 	MinVersion string `key:"tls_min_version" default:"TLSv1_2" debug:"TLS.Defaults.TLSMinVersion"`
 	// Comma-separated list of cipher suites for TLS 1.2 and earlier. TLS 1.3 cipher suites are not configurable.
 	CipherSuites string `key:"tls_cipher_suites" debug:"TLS.Defaults.CipherSuites"`
+	// Key exchange groups to allow, as a list or separated by commas: X25519MLKEM768 (TLS 1.3 only), X25519, P-256,
+	// P-384 and P-521. If unset, all of them are allowed.
+	ECDHCurves string `key:"tls_ecdh_curves" list:"yes" debug:"TLS.Defaults.ECDHCurves"`
 	// Require incoming connections to present a client certificate signed by a trusted CA.
 	VerifyIncoming bool `key:"verify_incoming" default:"false" debug:"TLS.Defaults.VerifyIncoming"`
 	// Use TLS for connections to servers, and verify that their certificates are signed by a trusted CA. If disabled,
@@ -64,6 +67,8 @@ type TLSInternalRPC struct {
 	MinVersion string `key:"tls_min_version" derived:"tls.defaults.tls_min_version" debug:"TLS.InternalRPC.TLSMinVersion"`
 	// Overrides tls.defaults.tls_cipher_suites for RPC and Raft.
 	CipherSuites string `key:"tls_cipher_suites" derived:"tls.defaults.tls_cipher_suites" debug:"TLS.InternalRPC.CipherSuites"`
+	// Overrides tls.defaults.tls_ecdh_curves for RPC and Raft.
+	ECDHCurves string `key:"tls_ecdh_curves" list:"yes" derived:"tls.defaults.tls_ecdh_curves" debug:"TLS.InternalRPC.ECDHCurves"`
 	// Overrides tls.defaults.verify_incoming for RPC and Raft. If enabled, servers reject unencrypted connections.
 	VerifyIncoming bool `key:"verify_incoming" derived:"tls.defaults.verify_incoming" debug:"TLS.InternalRPC.VerifyIncoming"`
 	// Overrides tls.defaults.verify_outgoing for RPC and Raft.
@@ -86,6 +91,8 @@ type TLSHTTPS struct {
 	MinVersion string `key:"tls_min_version" derived:"tls.defaults.tls_min_version" debug:"TLS.HTTPS.TLSMinVersion"`
 	// Overrides tls.defaults.tls_cipher_suites for the HTTPS API.
 	CipherSuites string `key:"tls_cipher_suites" derived:"tls.defaults.tls_cipher_suites" debug:"TLS.HTTPS.CipherSuites"`
+	// Overrides tls.defaults.tls_ecdh_curves for the HTTPS API.
+	ECDHCurves string `key:"tls_ecdh_curves" list:"yes" derived:"tls.defaults.tls_ecdh_curves" debug:"TLS.HTTPS.ECDHCurves"`
 	// Overrides tls.defaults.verify_incoming for the HTTPS API. If enabled, API clients must present a certificate.
 	VerifyIncoming bool `key:"verify_incoming" derived:"tls.defaults.verify_incoming" debug:"TLS.HTTPS.VerifyIncoming"`
 	// Has no effect: the agent does not connect to the HTTP API of other agents.
@@ -106,6 +113,8 @@ type TLSGRPC struct {
 	MinVersion string `key:"tls_min_version" derived:"tls.defaults.tls_min_version" debug:"TLS.GRPC.TLSMinVersion"`
 	// Overrides tls.defaults.tls_cipher_suites for gRPC.
 	CipherSuites string `key:"tls_cipher_suites" derived:"tls.defaults.tls_cipher_suites" debug:"TLS.GRPC.CipherSuites"`
+	// Overrides tls.defaults.tls_ecdh_curves for gRPC.
+	ECDHCurves string `key:"tls_ecdh_curves" list:"yes" derived:"tls.defaults.tls_ecdh_curves" debug:"TLS.GRPC.ECDHCurves"`
 	// Overrides tls.defaults.verify_incoming for gRPC. If enabled, proxies must present a client certificate. If you
 	// leave this unset, enabling tls.https.verify_incoming also enables verification for gRPC.
 	VerifyIncoming bool `key:"verify_incoming" derived:"tls.defaults.verify_incoming" debug:"TLS.GRPC.VerifyIncoming"`
@@ -121,10 +130,11 @@ func (r *Runtime) TLSConfig(log *slog.Logger) tlsconf.Config {
 		InternalRPC: tlsconf.Settings{
 			CAFile: rpc.CAFile, CAPath: rpc.CAPath, CertFile: rpc.CertFile, KeyFile: rpc.KeyFile, MinVersion: rpc.MinVersion, CipherSuites: rpc.CipherSuites,
 			VerifyIncoming: rpc.VerifyIncoming, VerifyOutgoing: rpc.VerifyOutgoing, VerifyServerHostname: rpc.VerifyServerHostname,
+			ECDHCurves: rpc.ECDHCurves,
 		},
 		HTTPS: tlsconf.Settings{
 			CAFile: https.CAFile, CAPath: https.CAPath, CertFile: https.CertFile, KeyFile: https.KeyFile, MinVersion: https.MinVersion, CipherSuites: https.CipherSuites,
-			VerifyIncoming: https.VerifyIncoming, VerifyOutgoing: https.VerifyOutgoing,
+			VerifyIncoming: https.VerifyIncoming, VerifyOutgoing: https.VerifyOutgoing, ECDHCurves: https.ECDHCurves,
 		},
 		GRPC: tlsconf.Settings{
 			CAFile:         grpc.CAFile,
@@ -133,6 +143,7 @@ func (r *Runtime) TLSConfig(log *slog.Logger) tlsconf.Config {
 			KeyFile:        grpc.KeyFile,
 			MinVersion:     grpc.MinVersion,
 			CipherSuites:   grpc.CipherSuites,
+			ECDHCurves:     grpc.ECDHCurves,
 			VerifyIncoming: grpc.VerifyIncoming,
 		},
 		ServesGRPC:  len(r.GRPCTLS) > 0 && r.HasGRPCCertificate(),
@@ -223,20 +234,25 @@ func (c *Config) inheritGRPCTLSFromHTTPS() {
 	if unused {
 		grpc.MinVersion = max(grpc.MinVersion, https.MinVersion) // the names sort in version order
 		grpc.CipherSuites = cmp.Or(grpc.CipherSuites, https.CipherSuites)
+		grpc.ECDHCurves = cmp.Or(grpc.ECDHCurves, https.ECDHCurves)
 	}
 }
 
 // validateTLS performs the checks that do not need the certificate files.
 func (v validator) validateTLS() {
-	for _, b := range []struct{ name, version, suites string }{
-		{"tls.defaults", v.c.TLS.Defaults.MinVersion, v.c.TLS.Defaults.CipherSuites},
-		{"tls.internal_rpc", v.c.TLS.InternalRPC.MinVersion, v.c.TLS.InternalRPC.CipherSuites},
-		{"tls.https", v.c.TLS.HTTPS.MinVersion, v.c.TLS.HTTPS.CipherSuites},
-		{"tls.grpc", v.c.TLS.GRPC.MinVersion, v.c.TLS.GRPC.CipherSuites},
+	t := v.c.TLS
+	for _, b := range []struct{ name, version, suites, curves string }{
+		{"tls.defaults", t.Defaults.MinVersion, t.Defaults.CipherSuites, t.Defaults.ECDHCurves},
+		{"tls.internal_rpc", t.InternalRPC.MinVersion, t.InternalRPC.CipherSuites, t.InternalRPC.ECDHCurves},
+		{"tls.https", t.HTTPS.MinVersion, t.HTTPS.CipherSuites, t.HTTPS.ECDHCurves},
+		{"tls.grpc", t.GRPC.MinVersion, t.GRPC.CipherSuites, t.GRPC.ECDHCurves},
 	} {
 		inherited := func(key string) bool { return b.name != "tls.defaults" && !v.c.isExplicitlySet(b.name+"."+key) }
 		if _, err := tlsconf.ParseVersion(b.version); err != nil && !inherited("tls_min_version") {
 			v.addProblem([]string{b.name + ".tls_min_version"}, "use a supported version", "%s", err.Error())
+		}
+		if _, err := tlsconf.ParseCurves(b.curves); err != nil && !inherited("tls_ecdh_curves") {
+			v.addProblem([]string{b.name + ".tls_ecdh_curves"}, "use only supported groups", "%s", err.Error())
 		}
 		_, err := tlsconf.ParseCipherSuites(b.suites)
 		switch {

@@ -374,6 +374,8 @@ func (v validator) validateAndFixDurations() {
 	}{
 		{"performance.grpc_keepalive_interval", c.Performance.GRPCKeepaliveInterval, time.Second},
 		{"performance.grpc_keepalive_timeout", c.Performance.GRPCKeepaliveTimeout, time.Second},
+		{"http_config.read_header_timeout", c.HTTP.ReadHeaderTimeout, time.Millisecond},
+		{"http_config.idle_timeout", c.HTTP.IdleTimeout, time.Millisecond},
 		{"retry_interval", c.RetryInterval, time.Millisecond},
 		{"retry_interval_wan", c.RetryIntervalWAN, time.Millisecond},
 		{"raft_snapshot_interval", c.RaftSnapshotInterval, time.Millisecond},

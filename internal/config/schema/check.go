@@ -56,6 +56,10 @@ func (r *Reader) reportUnknownKey(parent *Key, m hclfile.Member, path string) {
 
 // validateAndStoreMember validates one key and its value, and stores the setting if store is true.
 func (r *Reader) validateAndStoreMember(k *Key, keyAt hclfile.Origin, v hclfile.Value, path string, skipNoEffectWarning, store bool) {
+	if k.Path == backupDestinations {
+		r.readBackupDestinations(k, v)
+		return
+	}
 	switch k.Status {
 	case Supported:
 		r.convertAndStoreValue(k, v, path, false, skipNoEffectWarning, store)
@@ -73,6 +77,37 @@ func (r *Reader) validateAndStoreMember(k *Key, keyAt hclfile.Origin, v hclfile.
 	case Forbidden:
 		if !isNoOpValue(k, v) {
 			r.out.AddProblem(keyAt, path, "remove it", "%s", k.Capability)
+		}
+	}
+}
+
+// backupDestinations is the key that has a list for each of the storage blocks of snapshot_agent.
+const backupDestinations = "snapshot_agent.backup_destinations"
+
+// readBackupDestinations reads the first block of each list in v as the block of snapshot_agent with that name, and
+// warns about the others.
+func (r *Reader) readBackupDestinations(k *Key, v hclfile.Value) {
+	lists, ok := unwrapSingleton(v).Data.(hclfile.Object)
+	if !ok {
+		r.reportWrongType(k, v, k.Path)
+		return
+	}
+	for _, m := range lists {
+		path, storage := k.Path+"."+m.Key, r.schema.byPath["snapshot_agent"].findChild(m.Key)
+		if storage == nil || !strings.HasSuffix(storage.Path, "_storage") {
+			r.reportUnknownKey(k, m, path)
+			continue
+		}
+		blocks, isList := m.Value.Data.([]hclfile.Value)
+		if !isList && m.Value.Data != nil {
+			blocks = []hclfile.Value{m.Value}
+		}
+		for i, block := range blocks {
+			if i == 0 {
+				r.validateAndStoreMember(storage, m.KeyAt, block, path, false, true)
+			} else {
+				r.out.Warn(block.At, fmt.Sprintf("%s[%d]", path, i), "%s", noEffectWarning(k, hclfile.Value{}))
+			}
 		}
 	}
 }

@@ -6,6 +6,7 @@ import (
 	"reflect"
 	"slices"
 	"strconv"
+	"strings"
 	"time"
 )
 
@@ -40,6 +41,10 @@ func (k *Key) Set(settings, data any) {
 	f := reflect.ValueOf(settings).Elem().FieldByIndex(k.field)
 	switch d := data.(type) {
 	case []string:
+		if k.Kind == StringOrStrings {
+			f.SetString(strings.Join(d, ","))
+			return
+		}
 		f.Set(reflect.ValueOf(slices.Concat(f.Interface().([]string), d)))
 	case []Definition:
 		f.Set(reflect.ValueOf(slices.Concat(f.Interface().([]Definition), d)))

@@ -134,6 +134,9 @@ func (s *Schema) addKeysFromStruct(t reflect.Type, prefix string, parentFieldInd
 		if name := f.Tag.Get("definition"); name != "" {
 			s.setDefinitionType(k, map[string]Kind{"service": serviceDefinition, "check": checkDefinition, "watch": watchDefinition, "mirror": mirrorDefinition, "entry": FreeForm}[name])
 		}
+		if f.Tag.Get("list") == "yes" {
+			k.Kind = StringOrStrings
+		}
 		if k.Capability != "" {
 			k.Status = Unimplemented
 		}

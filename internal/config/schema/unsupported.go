@@ -13,6 +13,19 @@ func unsupportedKeyGroups() []keyGroup {
 		}},
 		{status: Ignored, capability: "the version is built into the binary", rows: []keySpec{
 			{"version", String, reloadNo, "", "Agent version. Some test tools set this key."},
+			{"version_prerelease", String, reloadNo, "", "Prerelease part of the agent version."},
+			{"version_metadata", String, reloadNo, "", "Build metadata of the agent version."},
+			{"revision", String, reloadNo, "", "Commit that the agent was built from."},
+		}},
+		{status: Ignored, capability: "a transfer can take any time, but fails if the client stalls for 30s", rows: []keySpec{
+			{"http_config.read_timeout", Duration, reloadNo, "", "Timeout for reading an entire request."},
+			{"http_config.write_timeout", Duration, reloadNo, "", "Timeout for writing an entire response."},
+		}},
+		{status: Ignored, capability: "ctl does not restrict KV key names", rows: []keySpec{
+			{"disable_kv_key_validation", Bool, reloadNo, "true", "Allow all KV key names."},
+		}},
+		{status: Ignored, capability: "certificate expiry metrics are always reported", rows: []keySpec{
+			{"telemetry.certificate", FreeForm, reloadNo, "", "Metrics and log messages about certificate expiry."},
 		}},
 		{status: Ignored, capability: "server certificates are always verified against server.<datacenter>.<domain>", rows: []keySpec{
 			{"server_name", String, reloadNo, "", "Name in this server's certificate."},
@@ -58,6 +71,7 @@ func unsupportedKeyGroups() []keyGroup {
 		{status: Ignored, capability: "this setting is obsolete", rows: []keySpec{
 			{"telemetry.disable_compat_1.9", Bool, reloadNo, "", "Omit the metric names used until Consul 1.9. Removed in Consul 1.13."},
 			{"telemetry.enable_deprecated_names", Bool, reloadNo, "", "Keep the metric names used until Consul 0.9. Removed in Consul 1.1."},
+			{"reap", Bool, reloadNo, "", "Reap child processes. ctl always does this if it is process 1."},
 			{"ports.rpc", Int, reloadNo, "", "CLI RPC port used by Consul 0.7. Removed in Consul 1.0."},
 			{"addresses.rpc", String, reloadNo, "", "CLI RPC address used by Consul 0.7. Removed in Consul 1.0."},
 			{"connect.proxy", FreeForm, reloadNo, "", "Managed proxy settings. Removed in Consul 1.6."},
@@ -69,6 +83,10 @@ func unsupportedKeyGroups() []keyGroup {
 		{capability: "snapshot storage other than local directories and S3", rows: []keySpec{
 			{"snapshot_agent.azure_blob_storage", FreeForm, reloadYes, "", "Store snapshots in Azure Blob Storage."},
 			{"snapshot_agent.google_storage", FreeForm, reloadYes, "", "Store snapshots in Google Cloud Storage."},
+		}},
+		{capability: "more than one snapshot destination", rows: []keySpec{
+			{backupDestinations, FreeForm, reloadYes, "", "Lists of local_storage and aws_storage blocks. The first block " +
+				"of each list is used as if it were set directly in snapshot_agent."},
 		}},
 		{capability: "static snapshot names", rows: []keySpec{
 			{"snapshot_agent.aws_storage.s3_static_snapshot_name", String, reloadYes, "", "Save every snapshot under the same name."},
@@ -181,6 +199,8 @@ func testOnlyKeySpecs() []keySpec {
 		{"check_deregister_interval_min", Duration, reloadNo, "1m", "Minimum time before a critical service is deregistered."},
 		{"segment_limit", Int, reloadNo, "64", "Maximum number of network segments."},
 		{"segment_name_limit", Int, reloadNo, "64", "Maximum length of a segment name."},
+		{"connect.test_ca_leaf_root_change_spread", Duration, reloadNo, "", "Time to renew certificates after a CA rotation."},
+		{"peering.test_allow_peer_registrations", Bool, reloadNo, "false", "Allow catalog registrations for a peer."},
 		{"consul", FreeForm, reloadNo, "", "Network coordinate and Raft timing."},
 	}
 }
@@ -190,6 +210,13 @@ func enterpriseKeySpecs() []keySpec {
 		{"read_replica", Bool, reloadNo, "false", "Run the server as a non-voting read replica."},
 		{"non_voting_server", Bool, reloadNo, "false", "Deprecated alias for read_replica."},
 		{"license_path", String, reloadNo, "", "Path to the license file."},
+		{"license_poll_base_time", Duration, reloadNo, "", "Initial interval between attempts to get the license."},
+		{"license_poll_max_time", Duration, reloadNo, "", "Maximum interval between attempts to get the license."},
+		{"license_update_base_time", Duration, reloadNo, "", "Initial interval between attempts to update the license."},
+		{"license_update_max_time", Duration, reloadNo, "", "Maximum interval between attempts to update the license."},
+		{"audit.rpc_enabled", Bool, reloadNo, "false", "Record RPCs between agents in the audit log."},
+		{"audit.sink.name", String, reloadNo, "", "Name of the audit log destination."},
+		{"ui_config.hcp_enabled", Bool, reloadNo, "false", "Show HashiCorp Cloud Platform features in the web UI."},
 		{"cloud", FreeForm, reloadNo, "", "HashiCorp Cloud Platform settings."},
 		{"reporting", FreeForm, reloadNo, "", "Usage reporting."},
 		{"experiments", Strings, reloadNo, "", "Experimental features."},

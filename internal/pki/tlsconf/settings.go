@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 )
 
 // Settings holds one protocol's TLS files and options: its configuration block, with unset values taken from
@@ -17,6 +18,8 @@ type Settings struct {
 	// CipherSuites are names separated by commas; empty leaves the choice to Go. They apply only to
 	// TLS 1.2 and older.
 	CipherSuites string
+	// ECDHCurves are the names of the allowed key exchange groups, separated by commas; empty leaves the choice to Go.
+	ECDHCurves string
 	// VerifyIncoming requires a certificate from clients.
 	VerifyIncoming bool
 	// VerifyOutgoing uses TLS for connections to other agents, and verifies their certificates.
@@ -76,10 +79,36 @@ func selectableCipherSuiteNames() []string {
 	return names
 }
 
+// ParseCurves returns the key exchange groups in a list of names separated by commas. Case is ignored, and P-256 may
+// also be written P256 or CurveP256.
+func ParseCurves(list string) ([]tls.CurveID, error) {
+	known := map[string]tls.CurveID{
+		"x25519mlkem768": tls.X25519MLKEM768,
+		"x25519":         tls.X25519,
+		"p256":           tls.CurveP256,
+		"p384":           tls.CurveP384,
+		"p521":           tls.CurveP521,
+	}
+	var ids []tls.CurveID
+	for name := range strings.SplitSeq(list, ",") {
+		if name = strings.TrimSpace(name); name == "" {
+			continue
+		}
+		id, ok := known[strings.TrimPrefix(strings.ReplaceAll(strings.ToLower(name), "-", ""), "curve")]
+		if !ok {
+			return nil, fmt.Errorf("unknown key exchange group %q; supported groups are X25519MLKEM768, X25519, P-256, "+
+				"P-384 and P-521", name)
+		}
+		ids = append(ids, id)
+	}
+	return ids, nil
+}
+
 // handshakeParams are the parsed settings that do not change while an agent runs.
 type handshakeParams struct {
 	minVersion uint16
 	suites     []uint16
+	curves     []tls.CurveID
 }
 
 func (s Settings) parseHandshakeParams(blockName string) (r handshakeParams, err error) {
@@ -89,7 +118,15 @@ func (s Settings) parseHandshakeParams(blockName string) (r handshakeParams, err
 	if r.suites, err = ParseCipherSuites(s.CipherSuites); err != nil {
 		return r, fmt.Errorf("%s.tls_cipher_suites: %w", blockName, err)
 	}
+	if r.curves, err = ParseCurves(s.ECDHCurves); err != nil {
+		return r, fmt.Errorf("%s.tls_ecdh_curves: %w", blockName, err)
+	}
 	return r, nil
+}
+
+// newTLSConfig returns a configuration with these parameters and no certificates.
+func (r handshakeParams) newTLSConfig(now func() time.Time) *tls.Config {
+	return &tls.Config{MinVersion: r.minVersion, CipherSuites: r.suites, CurvePreferences: r.curves, Time: now}
 }
 
 // HasCertificate reports whether a certificate or key file is set.

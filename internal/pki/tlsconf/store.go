@@ -275,7 +275,7 @@ func (s *Store) buildTLSConfigs(st *activeCerts) {
 	rpc := st.files[0]
 	st.fileRoots, st.autoRoots = newCertPool(rpc.roots), newCertPool(st.clusterCAs)
 	base := func(r handshakeParams, cert *tls.Certificate) *tls.Config {
-		c := &tls.Config{MinVersion: r.minVersion, CipherSuites: r.suites, Time: s.cfg.Now}
+		c := r.newTLSConfig(s.cfg.Now)
 		if cert != nil {
 			c.Certificates = []tls.Certificate{*cert}
 			// Sessions can be resumed while this state is active, but not after the certificates or CAs change.
@@ -531,7 +531,8 @@ func (s *Store) dynamicServerConfig(selectConfig func(*activeCerts) *tls.Config)
 // which the caller may modify.
 func (s *Store) ClientConfig() *tls.Config {
 	st := s.current.Load()
-	c := &tls.Config{MinVersion: s.params.rpc.minVersion, CipherSuites: s.params.rpc.suites, Time: s.cfg.Now, RootCAs: st.fileRoots}
+	c := s.params.rpc.newTLSConfig(s.cfg.Now)
+	c.RootCAs = st.fileRoots
 	own := st.files[0].cert
 	if own == nil {
 		own = st.autoCert
