@@ -56,6 +56,53 @@ func TestConsulConfigsAreAccepted(t *testing.T) {
 			get:  func(r *Runtime) any { return r.SnapshotAgent.AWSStorage.Bucket },
 			want: "b",
 		},
+		{`ports { http = 85.5 }`, "using 85", func(r *Runtime) any { return r.Ports.HTTP }, 85},
+		{`node_name = ["a"]`, "", func(r *Runtime) any { return r.NodeName }, "a"},
+		{`alt_domain = "."`, "ignoring", func(r *Runtime) any { return r.AltDomain }, ""},
+		{`alt_domain = "ingress.example"`, "", func(r *Runtime) any { return r.AltDomain }, "ingress.example."},
+		{`alt_domain = "dc1"`, "", func(r *Runtime) any { return r.AltDomain }, "dc1."},
+		{`auto_encrypt { ip_san = ["x", "::1"] }`, "ignoring", func(r *Runtime) any { return r.AutoEncrypt.IPSAN }, []string{"::1"}},
+		{text: `dns_config { service_ttl { a = "-1s" } }`},
+		{text: `ui_config { dashboard_url_templates { service = "HTTPS://a" } }`},
+		{text: `watches = [{ type = "nodes" handler_type = "http" http_handler_config { path = "/" x = 1 } }]`, warning: "x: ignored"},
+		{
+			text: `recursors = ["dns.example", "dns:54", "1.1.1.1:domain", "0.0.0.0:53"]`,
+			get:  func(r *Runtime) any { return r.Recursors },
+			want: []string{"dns.example:53", "dns:54", "1.1.1.1:53", "0.0.0.0:53"},
+		},
+		{
+			text: `serf_lan_allowed_cidrs = [" 10.0.0.0/8", "127.0.0.1/08"]`,
+			get:  func(r *Runtime) any { return r.SerfLANAllowedCIDRs },
+			want: []string{"10.0.0.0/8", "127.0.0.1/8"},
+		},
+		{
+			text: `connect { ca_config { private_key_bits = "384" leaf_cert_ttl = 7200000000000 } }`,
+			get:  func(r *Runtime) any { return []any{r.Connect.CAConfig.PrivateKeyBits, r.Connect.CAConfig.LeafCertTTL} },
+			want: []any{384, 2 * time.Hour},
+		},
+		{
+			text: `server = true connect { enabled = false } auto_encrypt { allow_tls = true }`,
+			get:  func(r *Runtime) any { return r.Connect.Enabled },
+			want: true,
+		},
+		{
+			text: `addresses { grpc = "unix:///x" } unix_sockets { user = "54321" group = "54322" mode = "1770" }`,
+			get:  func(r *Runtime) any { return r.Sockets },
+			want: SocketOwner{UID: 54321, GID: 54322, Mode: 0o770},
+		},
+		{
+			text: `server = true ports { grpc_tls = 8503 } addresses { grpc_tls = "unix:///x" }`,
+			get:  func(r *Runtime) any { return []any{r.GRPCTLS, r.Sockets} },
+			want: []any{[]Listener{{"unix", "/x"}}, SocketOwner{UID: -1, GID: -1}},
+		},
+		// The agent does not use these settings.
+		{text: `connect { ca_provider = "vault" ca_config { root_cert = "x" } }`, warning: "does not run the CA"},
+		{text: `raft_logstore { backend = "x" wal { segment_size_mb = 2000 } }`},
+		{text: `snapshot_agent { snapshot { retain = 0 } }`, warning: "ignored on client agents"},
+		{text: `audit { sink "a" { name = "a" type = "x" } }`},
+		{text: `unix_sockets { mode = "x" }`},
+		{text: `auto_encrypt { dns_san = ["*.example"] }`},
+		{text: `addresses { dns = "unix:///x" } ports { dns = -1 }`},
 	} {
 		t.Run(c.text, func(t *testing.T) {
 			rt, warnings, err := resolveText(t, c.text)
@@ -78,11 +125,17 @@ func TestConsulConfigsAreAccepted(t *testing.T) {
 // TestInvalidConfigsAreRejected loads the invalid neighbors of those configurations.
 func TestInvalidConfigsAreRejected(t *testing.T) {
 	for text, want := range map[string]string{
-		`http_config { write_timeout = "soon" }`:               `invalid duration: "soon"`,
-		`http_config { body_timeout = "1s" }`:                  "invalid config key",
-		`tls { grpc { tls_ecdh_curves = "P-224" } }`:           `tls.grpc.tls_ecdh_curves: unknown key exchange group`,
-		`snapshot_agent { backup_destinations { token = 1 } }`: "backup_destinations.token: invalid config key",
-		`snapshot_agent { backup_destinations = 1 }`:           "expected an object",
+		`http_config { write_timeout = "soon" }`:                       `invalid duration: "soon"`,
+		`http_config { body_timeout = "1s" }`:                          "invalid config key",
+		`tls { grpc { tls_ecdh_curves = "P-224" } }`:                   `tls.grpc.tls_ecdh_curves: unknown key exchange group`,
+		`snapshot_agent { backup_destinations { token = 1 } }`:         "backup_destinations.token: invalid config key",
+		`snapshot_agent { backup_destinations = 1 }`:                   "expected an object",
+		`recursors = ["1.1.1.1,8.8.8.8"]`:                              "invalid DNS server address",
+		`recursors = ["1.1.1.1:70000"]`:                                "invalid DNS server address",
+		`node_name = ["a", "b"]`:                                       "expected a string",
+		`server = true raft_logstore { backend = "x" }`:                "unknown backend",
+		`server = true raft_logstore { wal { segment_size_mb = 0 } }`:  "between 1 and 1024",
+		`addresses { grpc = "unix:///x" } unix_sockets { mode = "x" }`: "invalid file mode",
 	} {
 		if _, _, err := resolveText(t, text); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: got %v, want a problem with %q", text, err, want)

@@ -153,8 +153,9 @@ type Config struct {
 	Domain string `key:"domain" default:"consul." flag:"domain" debug:"DNSDomain"`
 	// Additional DNS domain that serves the same records as the main domain.
 	AltDomain string `key:"alt_domain" flag:"alt-domain" debug:"DNSAltDomain"`
-	// Upstream DNS servers that resolve queries for other domains. Each entry is an IP address with an optional port
-	// (default 53), or a go-sockaddr template. Queries for the agent's own domains are never forwarded.
+	// Upstream DNS servers that resolve queries for other domains. Each entry is an IP address or hostname with an
+	// optional port (default 53), or a go-sockaddr template. Hostnames are resolved for every query. Queries for the
+	// agent's own domains are never forwarded.
 	Recursors []string `key:"recursors" flag:"recursor" reload:"yes" debug:"DNSRecursors"`
 
 	// Log level: TRACE, DEBUG, INFO, WARN or ERROR (case-insensitive).

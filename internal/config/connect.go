@@ -39,6 +39,10 @@ func (v validator) validateAndFixCAConfig() {
 	switch c.CAProvider {
 	case "consul", "":
 	case "vault", "aws-pca":
+		if !v.c.Server || !c.Enabled {
+			v.addWarning("connect.ca_provider", "ignored because this agent does not run the CA")
+			break
+		}
 		v.addProblem([]string{"connect.ca_provider"}, `use "consul", the built-in CA`, "CA provider %q is not supported", c.CAProvider)
 	default:
 		v.addProblem([]string{"connect.ca_provider"}, `use "consul"`, "unknown CA provider: %s", c.CAProvider)
@@ -65,7 +69,7 @@ func (v validator) validateAndFixCAConfig() {
 	}
 	if strings.TrimSpace(s.PrivateKey) != "" {
 		v.warnUnusableRootCert(s)
-	} else if strings.TrimSpace(s.RootCert) != "" {
+	} else if strings.TrimSpace(s.RootCert) != "" && v.c.Server && c.Enabled {
 		v.addProblem([]string{keyPrefix + "root_cert"}, "set private_key, or remove root_cert", "private_key is missing")
 	}
 }

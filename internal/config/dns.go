@@ -2,30 +2,31 @@ package config
 
 import (
 	"maps"
+	"net"
 	"net/netip"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
+	"github.com/ctl-sh/ctl/internal/util/lazyregexp"
 	"github.com/ctl-sh/ctl/internal/util/netutil"
 )
 
 // validateDNS validates the domains and the DNS response settings.
 func (v validator) validateDNS() {
 	c := v.c
+	reserved := []string{"service", "connect", "node", "query", "addr", c.Datacenter}
+	if first, _, hasDot := strings.Cut(c.AltDomain, "."); hasDot && slices.Contains(reserved, first) {
+		v.addProblem([]string{"alt_domain"}, "use a domain that starts with a different label", "alt_domain cannot start with {service,connect,node,query,addr,%s}", c.Datacenter)
+	}
+	c.Domain, c.AltDomain = canonicalDomain(c.Domain), canonicalDomain(c.AltDomain)
 	if !isValidDomain(c.Domain) {
 		v.warnAndUseDefault("domain", "%q is not a valid DNS domain", c.Domain)
 	}
-	if c.AltDomain != "" && c.AltDomain != "." && !isValidDomain(c.AltDomain) {
+	if c.AltDomain != "" && !isValidDomain(c.AltDomain) {
 		v.addWarning("alt_domain", "ignoring %q because it is not a valid DNS domain", c.AltDomain)
 		c.AltDomain = ""
-	}
-	kinds := []string{"service", "connect", "node", "query", "addr", "virtual", "ingress", c.Datacenter}
-	if first, _, _ := strings.Cut(c.AltDomain, "."); c.AltDomain != "" && slices.Contains(kinds, first) {
-		v.addProblem([]string{"alt_domain"}, "use a domain that starts with a different label", "alt_domain cannot start with {service,connect,node,query,addr,%s}", c.Datacenter)
-	}
-	if c.AltDomain == "." {
-		v.addProblem([]string{"alt_domain"}, "remove it", "alt_domain cannot be the root domain")
 	}
 	if s := c.DNS.RecursorStrategy; s != "sequential" && s != "random" {
 		v.warnAndUseDefault("dns_config.recursor_strategy", "unknown strategy %q (must be sequential or random)", s)
@@ -52,8 +53,8 @@ func (d DNS) ParseServiceTTLs() (ttls map[string]time.Duration, bad string) {
 	ttls = make(map[string]time.Duration, len(d.ServiceTTL))
 	for _, name := range slices.Sorted(maps.Keys(d.ServiceTTL)) {
 		ttl, err := time.ParseDuration(d.ServiceTTL[name])
-		if err == nil && ttl >= 0 {
-			ttls[name] = ttl
+		if err == nil {
+			ttls[name] = max(ttl, 0)
 		} else if bad == "" {
 			bad = name
 		}
@@ -62,7 +63,7 @@ func (d DNS) ParseServiceTTLs() (ttls map[string]time.Duration, bad string) {
 }
 
 // dnsPort is the standard port of DNS servers.
-const dnsPort = 53
+const dnsPort = "53"
 
 // resolveRecursors resolves the addresses of the DNS servers for other domains.
 func (r *resolver) resolveRecursors() {
@@ -74,18 +75,32 @@ func (r *resolver) resolveRecursors() {
 			continue
 		}
 		for one := range strings.FieldsSeq(text) {
-			at, err := netip.ParseAddrPort(one)
-			if ip, err2 := netip.ParseAddr(strings.Trim(one, "[]")); err2 == nil {
-				at, err = netip.AddrPortFrom(ip, dnsPort), nil
-			}
-			switch {
-			case err != nil:
-				r.addProblem([]string{key}, "specify an IP address with an optional port", "invalid DNS server address %q", one)
-			case at.Addr().IsUnspecified():
+			switch address, ok := parseRecursor(one); {
+			case !ok:
+				r.addProblem([]string{key}, "specify an IP address or a hostname, with an optional port", "invalid DNS server address %q", one)
+			case one == "0.0.0.0" || one == "::" || one == "[::]":
 				r.addProblem([]string{key}, "specify the address of a DNS server", "recursor address cannot be 0.0.0.0, :: or [::]")
-			case !slices.Contains(r.rt.Recursors, at.String()):
-				r.rt.Recursors = append(r.rt.Recursors, at.String())
+			case !slices.Contains(r.rt.Recursors, address):
+				r.rt.Recursors = append(r.rt.Recursors, address)
 			}
 		}
 	}
+}
+
+// hostnamePattern matches hostnames, but not mistyped IPv4 addresses.
+var hostnamePattern = lazyregexp.New(`^([\w-]+\.)*[\w-]*[A-Za-z][\w-]*\.?$`)
+
+// parseRecursor returns host:port for an IP address or hostname with an optional port, which may be a service name.
+func parseRecursor(text string) (address string, ok bool) {
+	host, service, err := net.SplitHostPort(text)
+	if err != nil {
+		host, service = strings.Trim(text, "[]"), dnsPort
+	}
+	port, err := net.LookupPort("tcp", service)
+	if ip, notIP := netip.ParseAddr(host); notIP == nil {
+		host = ip.String()
+	} else if !hostnamePattern().MatchString(host) {
+		return "", false
+	}
+	return net.JoinHostPort(host, strconv.Itoa(port)), err == nil
 }

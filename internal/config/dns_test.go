@@ -12,10 +12,9 @@ func TestDNSProblems(t *testing.T) {
 	for _, c := range []struct{ name, text, want string }{
 		{"alt_domain like a name", `{"alt_domain":"service.other"}`, "alt_domain cannot start with {service,connect,node,query,addr,dc1}"},
 		{"alt_domain like the datacenter", `{"alt_domain":"dc1.other"}`, "alt_domain cannot start with"},
-		{"alt_domain is everything", `{"alt_domain":"."}`, "alt_domain cannot be the root domain"},
 		{"TTL", `{"dns_config":{"service_ttl":{"a":"1s","b":"soon"}}}`, `dns_config.service_ttl: invalid TTL for "b": "soon"`},
 		{"negative answer limit", `{"dns_config":{"udp_answer_limit":-1}}`, "dns_config.udp_answer_limit: must be at least 0, got -1"},
-		{"recursor that is a name", `{"bind_addr":"127.0.0.2","recursors":["dns.example"]}`, `invalid DNS server address "dns.example"`},
+		{"mistyped recursor", `{"bind_addr":"127.0.0.2","recursors":["1.1.1.300"]}`, `invalid DNS server address "1.1.1.300"`},
 		{"recursor that is everything", `{"bind_addr":"127.0.0.2","recursors":["0.0.0.0"]}`, "recursor address cannot be 0.0.0.0"},
 	} {
 		t.Run(c.name, func(t *testing.T) {

@@ -75,9 +75,13 @@ func (c *Config) deriveDefaults(out *hclfile.Report) {
 	if c.BootstrapExpect == 1 {
 		c.Bootstrap, c.BootstrapExpect = true, 0
 	}
+	if c.AutoEncrypt.AllowTLS && !c.Connect.Enabled {
+		out.Warn(c.Origin("connect.enabled"), "connect.enabled", "ignored because auto_encrypt.allow_tls requires the "+
+			"service mesh CA")
+		c.Connect.Enabled = true
+	}
 	c.deriveCADefaults()
 	c.deriveS3PathStyle()
-	c.Domain, c.AltDomain = canonicalDomain(c.Domain), canonicalDomain(c.AltDomain)
 }
 
 // canonicalDomain returns a domain in canonical form: in lower case, with a final dot.

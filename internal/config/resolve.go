@@ -179,7 +179,7 @@ func (r *resolver) checkDirsAreNotFiles(stat func(string) (fs.FileInfo, error)) 
 		{"audit.sink.path", filepath.Dir(r.c.Audit.Sink.Path)},
 		{"pid_file", filepath.Dir(r.c.PidFile)},
 	}
-	for _, l := range slices.Concat(r.rt.HTTP, r.rt.HTTPS) {
+	for _, l := range slices.Concat(r.rt.HTTP, r.rt.HTTPS, r.rt.GRPC, r.rt.GRPCTLS) {
 		if l.Network == "unix" {
 			all = append(all, directory{"addresses", filepath.Dir(l.Address)})
 		}
@@ -420,8 +420,8 @@ func (r *resolver) resolveListeners(name, addressKey, portKey, addresses string,
 	var out []Listener
 	for _, e := range list {
 		switch {
-		case e.Unix != "" && (name == "DNS" || name == "gRPC over TLS"):
-			if addressKey != "client_addr" {
+		case e.Unix != "" && name == "DNS":
+			if addressKey != "client_addr" && port > 0 {
 				r.addProblem([]string{addressKey}, "specify IP addresses", "%s address cannot be a unix socket", name)
 			}
 		case e.Unix != "" && name != "HTTP" && addressKey == "client_addr":

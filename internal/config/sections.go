@@ -49,7 +49,7 @@ type Addresses struct {
 	HTTPS string `key:"https" derived:"the value of client_addr" debug:"AddressHTTPS"`
 	// Bind addresses for plaintext gRPC (xDS).
 	GRPC string `key:"grpc" derived:"the value of client_addr" debug:"AddressGRPC"`
-	// Bind addresses for gRPC over TLS (cluster peering and xDS). Unix sockets are not supported.
+	// Bind addresses for gRPC over TLS (cluster peering and xDS).
 	GRPCTLS string `key:"grpc_tls" derived:"the value of client_addr" debug:"AddressGRPCTLS"`
 }
 

@@ -82,6 +82,10 @@ func (v validator) validateSnapshotAgent() {
 	if len(set) == 0 {
 		return
 	}
+	if !v.c.Server {
+		v.addWarning(set[0], "ignored on client agents; only servers save snapshots")
+		return
+	}
 	if !s.Enabled() {
 		v.addProblem(set, "set snapshot_agent.local_storage.path or snapshot_agent.aws_storage.s3_bucket", "no snapshot storage is configured")
 	}
@@ -90,9 +94,6 @@ func (v validator) validateSnapshotAgent() {
 	}
 	if s.Snapshot.Retain < 1 {
 		v.addProblem([]string{keyPrefix + "snapshot.retain"}, "use a larger value", "must be at least 1, got %d", s.Snapshot.Retain)
-	}
-	if !v.c.Server {
-		v.addWarning(set[0], "ignored on client agents; only servers save snapshots")
 	}
 	v.validateS3Bucket(&s.AWSStorage)
 	if s.AWSStorage.Bucket != "" && s.LocalStorage.Path != "" {

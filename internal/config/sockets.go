@@ -23,18 +23,21 @@ type SocketOwner struct {
 
 // resolveSocketOwner resolves the owner of unix sockets, if there are any.
 func (r *resolver) resolveSocketOwner() {
-	if !slices.ContainsFunc(slices.Concat(r.rt.HTTP, r.rt.HTTPS), func(l Listener) bool { return l.Network == "unix" }) {
+	listeners := slices.Concat(r.rt.HTTP, r.rt.HTTPS, r.rt.GRPC, r.rt.GRPCTLS)
+	if !slices.ContainsFunc(listeners, func(l Listener) bool { return l.Network == "unix" }) {
 		return
 	}
 	s, owner := r.c.UnixSockets, SocketOwner{UID: -1, GID: -1}
-	if mode, err := strconv.ParseUint(s.Mode, 8, 32); err == nil { // validated before
-		owner.Mode = fs.FileMode(mode)
+	if mode, err := strconv.ParseUint(s.Mode, 8, 32); err == nil {
+		owner.Mode = fs.FileMode(mode).Perm()
+	} else if s.Mode != "" {
+		r.addProblem([]string{"unix_sockets.mode"}, `use an octal mode such as "0770"`, "invalid file mode %q", s.Mode)
 	}
-	if s.User != "" {
+	// An ID needs no entry in the user database: containers often have none.
+	if id, err := strconv.ParseUint(s.User, 10, 31); err == nil {
+		owner.UID = int(id)
+	} else if s.User != "" {
 		u, err := user.Lookup(s.User)
-		if err != nil {
-			u, err = user.LookupId(s.User)
-		}
 		if err == nil {
 			owner.UID, err = strconv.Atoi(u.Uid)
 		}
@@ -42,11 +45,10 @@ func (r *resolver) resolveSocketOwner() {
 			r.addProblem([]string{"unix_sockets.user"}, "specify a user that exists on this host", "%s", err.Error())
 		}
 	}
-	if s.Group != "" {
+	if id, err := strconv.ParseUint(s.Group, 10, 31); err == nil {
+		owner.GID = int(id)
+	} else if s.Group != "" {
 		g, err := user.LookupGroup(s.Group)
-		if err != nil {
-			g, err = user.LookupGroupId(s.Group)
-		}
 		if err == nil {
 			owner.GID, err = strconv.Atoi(g.Gid)
 		}
@@ -64,7 +66,12 @@ func (r *resolver) checkSocketPaths(stat func(string) (fs.FileInfo, error)) {
 	for _, setting := range []struct {
 		key, text string
 		listeners []Listener
-	}{{"addresses.http", r.c.Addresses.HTTP, r.rt.HTTP}, {"addresses.https", r.c.Addresses.HTTPS, r.rt.HTTPS}} {
+	}{
+		{"addresses.http", r.c.Addresses.HTTP, r.rt.HTTP},
+		{"addresses.https", r.c.Addresses.HTTPS, r.rt.HTTPS},
+		{"addresses.grpc", r.c.Addresses.GRPC, r.rt.GRPC},
+		{"addresses.grpc_tls", r.c.Addresses.GRPCTLS, r.rt.GRPCTLS},
+	} {
 		if strings.TrimSpace(setting.text) == "" {
 			setting.key = "client_addr"
 		}

@@ -177,16 +177,16 @@ func (v validator) validateAutoEncrypt() {
 			"tls.defaults.cert_file and issue client certificates with auto_encrypt.allow_tls", "only client agents can request a certificate from the servers")
 	case a.AllowTLS && !v.c.Server:
 		v.addProblem([]string{"auto_encrypt.allow_tls", "server"}, "use auto_encrypt.tls on client agents instead", "only servers can issue certificates")
-	case a.AllowTLS && !v.c.Connect.Enabled:
-		v.addProblem([]string{"auto_encrypt.allow_tls", "connect.enabled"}, "set connect.enabled to true", "issuing certificates requires the service mesh CA, which is disabled")
 	}
-	for _, text := range a.IPSAN {
-		if net.ParseIP(text) == nil {
-			v.addProblem([]string{"auto_encrypt.ip_san"}, "use an address such as 10.0.0.7", "%q is not an IP address", text)
+	v.c.AutoEncrypt.IPSAN = slices.DeleteFunc(a.IPSAN, func(text string) bool {
+		invalid := net.ParseIP(text) == nil
+		if invalid {
+			v.addWarning("auto_encrypt.ip_san", "ignoring %q because it is not an IP address", text)
 		}
-	}
+		return invalid
+	})
 	for _, name := range a.DNSSAN {
-		if err := certgen.ValidateClientHostname(name); err != nil {
+		if err := certgen.ValidateClientHostname(name); err != nil && a.TLS {
 			v.addProblem([]string{"auto_encrypt.dns_san"}, "use this client agent's own hostnames", "%s, so the servers would reject the certificate request", err.Error())
 		}
 	}

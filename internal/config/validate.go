@@ -93,6 +93,7 @@ func (c *Config) validate(out *hclfile.Report) {
 	v.validateNetworkAccess()
 	v.warnRemoteScriptChecks()
 	v.validatePorts()
+	v.validateRaftLogStore()
 	v.validateEnumsAndUI()
 	v.validateDNS()
 	v.validateAndFixCAConfig()
@@ -232,6 +233,9 @@ func (v validator) validateLogging() {
 }
 
 func (v validator) validateAudit() {
+	if !v.c.Audit.Enabled {
+		return
+	}
 	sink := v.c.Audit.Sink
 	for _, s := range []struct{ name, value, only string }{
 		{"type", sink.Type, "file"}, {"format", sink.Format, "json"}, {"delivery_guarantee", sink.DeliveryGuarantee, "best-effort"},
@@ -243,7 +247,7 @@ func (v validator) validateAudit() {
 	if mode, err := strconv.ParseUint(sink.Mode, 8, 32); err != nil || mode&0o200 == 0 || mode > 0o777 {
 		v.addProblem([]string{"audit.sink.mode"}, `use an octal mode that is writable by the owner, such as "0600"`, "invalid mode %q", sink.Mode)
 	}
-	if v.c.Audit.Enabled && v.c.DevMode && sink.Path == "" {
+	if v.c.DevMode && sink.Path == "" {
 		v.addProblem([]string{"audit.sink.path", "audit.enabled"}, `set a file path with sink { path = "…" }`, "the audit log has no default path in dev mode")
 	}
 }
@@ -294,7 +298,6 @@ func (v validator) validateAndFixNumbers() {
 	for _, b := range []bound{
 		{"performance.raft_multiplier", c.Performance.RaftMultiplier, 1, 10},
 		{"raft_protocol", c.RaftProtocol, 3, 3},
-		{"raft_logstore.wal.segment_size_mb", c.RaftLogStore.WAL.SegmentSizeMB, 1, 1024},
 		{"check_output_max_size", c.CheckOutputMaxSize, 1, 0},
 		{"dns_config.udp_answer_limit", c.DNS.UDPAnswerLimit, 0, 0},
 		{"dns_config.a_record_limit", c.DNS.ARecordLimit, 0, 0},
@@ -413,9 +416,13 @@ func (v validator) validateNetworkAccess() {
 		"serf_lan_allowed_cidrs": c.SerfLANAllowedCIDRs, "serf_wan_allowed_cidrs": c.SerfWANAllowedCIDRs,
 		"http_config.allow_write_http_from": c.HTTP.AllowWriteHTTPFrom, "check_allowed_cidrs": c.CheckAllowedCIDRs,
 	} {
-		for _, text := range list {
-			if _, err := netip.ParsePrefix(text); err != nil {
+		for i, text := range list {
+			ip, network, err := net.ParseCIDR(strings.TrimSpace(text))
+			if err != nil {
 				v.addProblem([]string{key}, "use CIDR notation, such as 10.0.0.0/8", "invalid CIDR range %q", text)
+			} else if _, err := netip.ParsePrefix(text); err != nil { // the stricter parser, which the agent uses
+				bits, _ := network.Mask.Size()
+				list[i] = fmt.Sprintf("%s/%d", ip, bits)
 			}
 		}
 	}
@@ -431,11 +438,6 @@ func (v validator) validateNetworkAccess() {
 		}
 	}
 	v.validateAllowedHostsAndCORS()
-	if mode := c.UnixSockets.Mode; mode != "" {
-		if n, err := strconv.ParseUint(mode, 8, 32); err != nil || n > 0o777 {
-			v.addProblem([]string{"unix_sockets.mode"}, `use an octal mode such as "0770"`, "invalid file mode %q", mode)
-		}
-	}
 }
 
 func (v validator) validatePorts() {
@@ -469,16 +471,27 @@ func (v validator) validatePorts() {
 	}
 }
 
-// validateEnumsAndUI validates settings with a fixed set of values.
-func (v validator) validateEnumsAndUI() {
-	c := v.c
-	switch c.RaftLogStore.Backend {
+// validateRaftLogStore validates the log storage of a server. Client agents do not use these settings.
+func (v validator) validateRaftLogStore() {
+	if !v.c.Server {
+		return
+	}
+	switch backend := v.c.RaftLogStore.Backend; backend {
 	case "default", "wal", "":
 	case "boltdb":
 		v.addWarning("raft_logstore.backend", "the BoltDB backend is not supported; using the write-ahead log instead")
 	default:
-		v.addProblem([]string{"raft_logstore.backend"}, "use default or wal", "unknown backend %q", c.RaftLogStore.Backend)
+		v.addProblem([]string{"raft_logstore.backend"}, "use default or wal", "unknown backend %q", backend)
 	}
+	if size := v.c.RaftLogStore.WAL.SegmentSizeMB; size < 1 || size > 1024 {
+		v.addProblem([]string{"raft_logstore.wal.segment_size_mb"}, "use a value in that range",
+			"must be between 1 and 1024, got %d", size)
+	}
+}
+
+// validateEnumsAndUI validates settings with a fixed set of values.
+func (v validator) validateEnumsAndUI() {
+	c := v.c
 	if m := c.Limits.RequestLimits.Mode; !slices.Contains([]string{"", "disabled", "permissive", "enforcing"}, m) {
 		v.addProblem([]string{"limits.request_limits.mode"}, "use disabled, permissive or enforcing", "unknown mode %q", m)
 	}
@@ -505,7 +518,7 @@ func (v validator) validateEnumsAndUI() {
 		v.addProblem([]string{"ui_config.content_path"}, "use a different path, such as /ui/", "path %q conflicts with the HTTP API", path)
 	}
 	for kind, link := range c.UI.DashboardURLTemplates {
-		if !strings.HasPrefix(link, "http://") && !strings.HasPrefix(link, "https://") {
+		if scheme, _, ok := strings.Cut(strings.ToLower(link), "://"); !ok || scheme != "http" && scheme != "https" {
 			v.addProblem([]string{"ui_config.dashboard_url_templates"}, "start it with https:// or http://", "invalid URL %q for %s", link, kind)
 		}
 	}

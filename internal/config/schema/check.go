@@ -39,10 +39,14 @@ func (r *Reader) validateAndStoreObject(k *Key, o hclfile.Object, prefix string,
 }
 
 // reportUnknownKey reports a key that does not exist, and suggests the most similar one. CA settings depend on the
-// provider, so an unknown one there only causes a warning.
+// provider, so an unknown one there only causes a warning. As in Consul, so does one for a watch's HTTP handler.
 func (r *Reader) reportUnknownKey(parent *Key, m hclfile.Member, path string) {
 	if parent.Path == "connect.ca_config" {
 		r.out.Warn(m.KeyAt, path, "ignored: the built-in CA does not support this setting")
+		return
+	}
+	if parent.Path == "http_handler_config" {
+		r.out.Warn(m.KeyAt, path, "ignored: HTTP handlers do not support this setting")
 		return
 	}
 	near := r.schema.suggestSimilarKey(parent, path, m.Key)
@@ -234,6 +238,12 @@ func isObject(v hclfile.Value) bool { _, ok := v.Data.(hclfile.Object); return o
 
 // convertValue converts v to k's type, or reports a problem.
 func (r *Reader) convertValue(k *Key, v hclfile.Value, path string) (any, bool) {
+	if k.HasField() && k.Kind < Strings {
+		v = unwrapSingleton(v) // as in Consul, a list of one scalar is that scalar
+	}
+	if strings.HasPrefix(k.Path, "connect.ca_config.") {
+		v = coerceCANumber(k.Kind, v)
+	}
 	switch k.Kind {
 	case Bool:
 		if b, ok := v.Data.(bool); ok {
@@ -272,12 +282,31 @@ func (r *Reader) convertValue(k *Key, v hclfile.Value, path string) (any, bool) 
 	return nil, false
 }
 
+// coerceCANumber converts the other forms that Consul accepts in CA settings: a quoted number, and a duration in
+// nanoseconds, which is how the API returns it.
+func coerceCANumber(kind Kind, v hclfile.Value) hclfile.Value {
+	switch d := v.Data.(type) {
+	case string:
+		if kind == Int || kind == Float {
+			v.Data = hclfile.Number(d)
+		}
+	case hclfile.Number:
+		if kind == Duration {
+			v.Data = string(d) + "ns"
+		}
+	}
+	return v
+}
+
 func (r *Reader) parseInteger(n hclfile.Number, at hclfile.Origin, path string) (any, bool) {
 	if i, err := strconv.Atoi(string(n)); err == nil {
 		return i, true
 	}
 	f, err := strconv.ParseFloat(string(n), 64)
-	if err == nil && f == math.Trunc(f) && math.Abs(f) < 1<<53 {
+	if err == nil && math.Abs(f) < 1<<53 {
+		if f != math.Trunc(f) {
+			r.out.Warn(at, path, "%s is not an integer; using %d", n, int(f))
+		}
 		return int(f), true
 	}
 	r.out.AddProblem(at, path, "", "expected an integer, got %s", n)

@@ -130,10 +130,7 @@ func convertFlagValue(k *Key, f Flag, at hclfile.Origin) (hclfile.Value, error) 
 	case StringMap:
 		o := hclfile.Object{}
 		for _, text := range f.Values {
-			key, val, ok := strings.Cut(text, ":")
-			if !ok {
-				return v, fmt.Errorf("expected key:value, got %q", text)
-			}
+			key, val, _ := strings.Cut(text, ":") // the value is optional
 			o = append(o, hclfile.Member{Key: key, KeyAt: at, Value: hclfile.Value{At: at, Data: val}})
 		}
 		v.Data = o

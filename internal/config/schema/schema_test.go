@@ -81,7 +81,7 @@ func TestValuesAreConvertedWithoutLoss(t *testing.T) {
 		want              any // nil if the value is rejected
 	}{
 		{"a whole number can have an exponent", "ports.http", `8.5e3`, 8500},
-		{"a fraction is not rounded", "ports.http", `8500.5`, nil},
+		{"a fraction is dropped, as in Consul", "ports.http", `8500.5`, 8500},
 		{"a huge number does not wrap around", "ports.http", `1e19`, nil},
 		{"a duration needs a unit", "retry_interval", `"30"`, nil},
 		{"a duration does not overflow", "retry_interval", `"9999999h"`, nil},
