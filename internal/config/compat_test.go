@@ -62,6 +62,7 @@ func TestConsulConfigsAreAccepted(t *testing.T) {
 		{`alt_domain = "ingress.example"`, "", func(r *Runtime) any { return r.AltDomain }, "ingress.example."},
 		{`alt_domain = "dc1"`, "", func(r *Runtime) any { return r.AltDomain }, "dc1."},
 		{`auto_encrypt { ip_san = ["x", "::1"] }`, "ignoring", func(r *Runtime) any { return r.AutoEncrypt.IPSAN }, []string{"::1"}},
+		{text: `watches = [{ type = "nodes" args = "true" }]`},
 		{text: `dns_config { service_ttl { a = "-1s" } }`},
 		{text: `ui_config { dashboard_url_templates { service = "HTTPS://a" } }`},
 		{text: `watches = [{ type = "nodes" handler_type = "http" http_handler_config { path = "/" x = 1 } }]`, warning: "x: ignored"},

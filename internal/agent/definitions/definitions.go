@@ -8,6 +8,7 @@ package definitions
 
 import (
 	"cmp"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"net/netip"
@@ -15,6 +16,7 @@ import (
 
 	"github.com/ctl-sh/ctl/internal/agent/checks"
 	"github.com/ctl-sh/ctl/internal/agent/local"
+	"github.com/ctl-sh/ctl/internal/api"
 	"github.com/ctl-sh/ctl/internal/config"
 	"github.com/ctl-sh/ctl/internal/config/schema"
 )
@@ -93,9 +95,11 @@ func (r *parser) parseServices(list []schema.Definition) []locatedService {
 		}
 		if def.Connect != nil && def.Connect.SidecarService != nil {
 			for _, c := range def.Connect.SidecarService.AllChecks() {
-				r.keepFirstCheckType(from.At, keyService, c)
+				r.repairCheck(from.At, keyService, c)
 			}
+			r.dropUnboundUpstreams(from.At, def.Connect.SidecarService)
 		}
+		def.Weights = weightsWithDefaults(def.Weights, from.JSON)
 		if !local.IsKnownKind(def.Kind) {
 			r.addWarning(from.At, keyService, "unknown kind %q; treating it as a regular service", def.Kind)
 			def.Kind = ""
@@ -107,9 +111,38 @@ func (r *parser) parseServices(list []schema.Definition) []locatedService {
 		if def.ID == "" {
 			def.ID = def.Name
 		}
+		for _, c := range def.AllChecks() {
+			if c.ServiceID != "" && c.ServiceID != def.ID {
+				r.addWarning(from.At, keyService, "ignoring service_id %q in a check of service %q", c.ServiceID, def.ID)
+				c.ServiceID = ""
+			}
+		}
 		services = append(services, locatedService{from.At, def})
 	}
 	return services
+}
+
+// weightsWithDefaults returns the weights of a service definition. Unlike in the HTTP API, an omitted weight is 1.
+func weightsWithDefaults(parsed *api.Weights, definition string) *api.Weights {
+	d := struct{ Weights api.Weights }{api.Weights{Passing: 1, Warning: 1}}
+	if parsed == nil || json.Unmarshal([]byte(definition), &d) != nil {
+		return parsed
+	}
+	return &d.Weights
+}
+
+// dropUnboundUpstreams removes a sidecar's upstreams that have no local port or socket.
+func (r *parser) dropUnboundUpstreams(at config.Origin, sidecar *local.ServiceDefinition) {
+	if sidecar.Proxy == nil {
+		return
+	}
+	sidecar.Proxy.Upstreams = slices.DeleteFunc(sidecar.Proxy.Upstreams, func(u local.Upstream) bool {
+		unbound := u.LocalBindPort == 0 && u.LocalBindSocketPath == ""
+		if unbound {
+			r.addWarning(at, keyService, "ignoring upstream %q because it has no local_bind_port", u.DestinationName)
+		}
+		return unbound
+	})
 }
 
 func (r *parser) parseChecks(list []schema.Definition) []locatedCheck {
@@ -123,7 +156,8 @@ func (r *parser) parseChecks(list []schema.Definition) []locatedCheck {
 		if def.ID = def.EffectiveID(); def.ID == "" {
 			def.ID = def.Name
 		}
-		r.keepFirstCheckType(from.At, keyCheck, def)
+		def.Name = cmp.Or(def.Name, def.ID)
+		r.repairCheck(from.At, keyCheck, def)
 		standalone = append(standalone, locatedCheck{from.At, def})
 	}
 	return standalone
@@ -171,7 +205,7 @@ func (r *parser) dedupeChecks(services []locatedService, standalone []locatedChe
 		ids, all := s.CheckIDs(), s.AllChecks()
 		var kept []*checks.Definition
 		for n, c := range all {
-			r.keepFirstCheckType(s.at, keyService, c)
+			r.repairCheck(s.at, keyService, c)
 			if !overridden(keyService, ids[n], place{s.at, n}) {
 				kept = append(kept, c)
 			}
@@ -185,6 +219,16 @@ func (r *parser) dedupeChecks(services []locatedService, standalone []locatedChe
 		s.Check, s.Checks = nil, kept
 	}
 	return slices.DeleteFunc(standalone, func(c locatedCheck) bool { return overridden(keyCheck, c.ID, place{c.at, 0}) })
+}
+
+// repairCheck replaces the values that the HTTP API rejects, but with which Consul's agent starts.
+func (r *parser) repairCheck(at config.Origin, key string, d *checks.Definition) {
+	r.keepFirstCheckType(at, key, d)
+	if d.Status != "" && !checks.ValidStatus(d.Status) {
+		r.addWarning(at, key, "unknown status %q; the check starts as critical", d.Status)
+		d.Status = ""
+	}
+	d.SuccessBeforePassing = max(d.SuccessBeforePassing, 0)
 }
 
 // keepFirstCheckType removes all types of a check except the first.

@@ -42,8 +42,8 @@ func TestProblemsIncludePosition(t *testing.T) {
 		{"a check without a kind", `{"check": {"name": "x"}}`, []string{"b.json:1:11: check: Invalid check: TTL must be > 0"}},
 		{"a check that runs a program", `{"check": {"name": "x", "args": ["a"], "interval": "1s"}}`, []string{"b.json:1:11: check: Scripts are disabled"}},
 		{"a sidecar with an id", `{"service": {"name": "x", "connect": {"sidecar_service": {"id": "y"}}}}`, []string{"b.json:1:13: service: Validation failed: A SidecarService cannot specify an ID"}},
-		{"several rules for a sidecar", `{"service": {"name": "x", "connect": {"sidecar_service": {"port": -1, "proxy": {"upstreams": [{"destination_name": "a"}]}}}}}`,
-			[]string{"b.json:1:13: service: Validation failed: Port -1", "b.json:1:13: service: Validation failed: upstream local bind port or local socket path"}},
+		{"several rules for a sidecar", `{"service": {"name": "x", "connect": {"sidecar_service": {"port": -1, "proxy": {"upstreams": [{"local_bind_port": 1}]}}}}}`,
+			[]string{"b.json:1:13: service: Validation failed: Port -1", "b.json:1:13: service: Validation failed: upstream destination name cannot be empty"}},
 		{"several", `{"services": [{"id": "x"}, {"name": "y", "port": -1}], "check": {"ttl": "1s"}}`,
 			[]string{"b.json:1:15: service: Missing service name", "b.json:1:28: service: Validation failed: Port -1", "b.json:1:65: check: Missing check name"}},
 	}
@@ -83,6 +83,12 @@ func TestIgnoredSettingsWarn(t *testing.T) {
 		{"a wildcard address", `{"service": {"name": "x", "address": "0.0.0.0"}}`, "address 0.0.0.0 is not routable", "good=good[c] x=x[]", ""},
 		{"a check with two types", `{"check": {"name": "x", "http": "http://a", "tcp": "a:1", "interval": "1s"}}`, "a check can have only one type; using http and ignoring tcp", "good=good[c]", "x"},
 		{"a program beside a TTL", `{"check": {"name": "x", "ttl": "1s", "args": ["a"]}}`, "ignoring the script", "good=good[c]", "x"},
+		{"an unknown status", `{"check": {"id": "x", "ttl": "1s", "status": "up"}}`, "starts as critical", "good=good[c]", "x"},
+		{"a check with another service's ID", `{"service": {"name": "x", "check": {"id": "d", "ttl": "1s", "service_id": "y"}}}`,
+			`ignoring service_id "y"`, "good=good[c] x=x[d]", ""},
+		{"an upstream without a port",
+			`{"service": {"name": "x", "connect": {"sidecar_service": {"proxy": {"upstreams": [{"destination_name": "a"}]}}}}}`,
+			`ignoring upstream "a"`, "good=good[c] x=x[]", ""},
 		{"an alias with an interval", `{"check": {"name": "x", "alias_service": "good", "interval": "1s"}}`, "interval is ignored", "good=good[c]", "x"},
 	}
 	for _, tt := range tests {
@@ -109,6 +115,20 @@ func TestIgnoredSettingsWarn(t *testing.T) {
 				t.Errorf("checks %s, want %s", got, tt.checks)
 			}
 		})
+	}
+}
+
+func TestDefaultsInFiles(t *testing.T) {
+	t.Parallel()
+	const text = `{"services": [{"name": "a", "weights": {"warning": 0}}, {"name": "b", "weights": {"passing": 5}}],
+		"check": {"id": "c", "tcp": "a:1", "interval": "1s", "timeout": "-1s", "success_before_passing": -1}}`
+	d, err := definitions.Read(loadConfig(t, text))
+	if err != nil {
+		t.Fatal(err)
+	}
+	got := fmt.Sprint(*d.Services[0].Weights, *d.Services[1].Weights, []any{d.Checks[0].Name, d.Checks[0].Timeout == 0})
+	if want := "{1 0} {5 1} [c true]"; got != want {
+		t.Errorf("%s: got weights, check name and default timeout %s, want %s", text, got, want)
 	}
 }
 

@@ -47,7 +47,7 @@ func Parse(text []byte, shell string, output func(text string)) (*Definition, er
 		Datacenter  string
 		Token       string
 		Stale       bool
-		Args        []string
+		Args        stringList
 		Handler     string
 		HandlerType string `json:"handler_type"`
 		HTTP        struct {

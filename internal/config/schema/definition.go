@@ -2,6 +2,7 @@ package schema
 
 import (
 	"encoding/json"
+	"strings"
 
 	"github.com/ctl-sh/ctl/internal/util/hclfile"
 )
@@ -57,6 +58,10 @@ func toJSONValue(k *Key, v hclfile.Value) any {
 		return list
 	case hclfile.Number:
 		return json.Number(d)
+	case string:
+		if k != nil && k.Kind == Duration && strings.HasPrefix(d, "-") {
+			return "0s" // as the check's warning says
+		}
 	}
 	return v.Data
 }

@@ -93,7 +93,7 @@ func watchKeySpecs() []keySpec {
 		{"datacenter", String, reloadYes, "", "Datacenter to query. Defaults to the agent's datacenter."},
 		{"token", String, reloadYes, "", "ACL token to use for the watch."},
 		{"stale", Bool, reloadYes, "false", "Allow stale reads from any server."},
-		{"args", Strings, reloadYes, "", "Handler command and its arguments. The command receives the result as JSON on stdin " +
+		{"args", StringOrStrings, reloadYes, "", "Handler command and its arguments. The command receives the result as JSON on stdin " +
 			"and the index in CONSUL_INDEX."},
 		{"handler", String, reloadYes, "", "Handler command to run in a shell. Prefer args."},
 		{"handler_type", String, reloadYes, "script", "Handler type: script to run a command, or http to send the result to a URL."},
