@@ -276,7 +276,7 @@ var comments = map[string]string{
 	"TLS.HTTPS":                               "TLS settings for the HTTPS API on ports.https.",
 	"TLS.InternalRPC":                         "TLS settings for RPC and Raft traffic on ports.server.",
 	"TLSDefaults.CAFile":                      "Path to a PEM file of trusted CA certificates. Reloaded automatically when it changes.",
-	"TLSDefaults.CAPath":                      "Path to a directory of PEM-encoded CA certificates to trust in addition to ca_file.",
+	"TLSDefaults.CAPath":                      "Path to a directory of PEM-encoded CA certificates to trust in addition to ca_file. Includes subdirectories.",
 	"TLSDefaults.CertFile":                    "Path to a PEM file with the agent's certificate chain. Reloaded automatically when it changes.",
 	"TLSDefaults.CipherSuites":                "Comma-separated list of cipher suites for TLS 1.2 and earlier. TLS 1.3 cipher suites are not configurable.",
 	"TLSDefaults.ECDHCurves":                  "Key exchange groups to allow, as a list or separated by commas: X25519MLKEM768 (TLS 1.3 only), X25519, P-256, P-384 and P-521. If unset, all of them are allowed.",

@@ -30,7 +30,7 @@ type TLS struct {
 type TLSDefaults struct {
 	// Path to a PEM file of trusted CA certificates. Reloaded automatically when it changes.
 	CAFile string `key:"ca_file" reload:"yes" debug:"TLS.Defaults.CAFile"`
-	// Path to a directory of PEM-encoded CA certificates to trust in addition to ca_file.
+	// Path to a directory of PEM-encoded CA certificates to trust in addition to ca_file. Includes subdirectories.
 	CAPath string `key:"ca_path" reload:"yes" debug:"TLS.Defaults.CAPath"`
 	// Path to a PEM file with the agent's certificate chain. Reloaded automatically when it changes.
 	CertFile string `key:"cert_file" reload:"yes" debug:"TLS.Defaults.CertFile"`

@@ -48,9 +48,14 @@ func (l loader) load(s Settings) (m certBundle, warnings []string, err error) {
 		}
 	}
 	if s.CAPath != "" {
-		files, err := l.listCAFiles(s.CAPath)
-		if err != nil {
-			return m, nil, err
+		files, err := listCAFiles(s.CAPath)
+		switch {
+		case len(files) == 0 && s.CAFile != "" && (err == nil || errors.Is(err, fs.ErrNotExist)):
+			warnings = append(warnings, fmt.Sprintf("%s.ca_path: no files found in %s; using only ca_file", l.name, s.CAPath))
+		case err != nil:
+			return m, nil, fmt.Errorf("%s.ca_path: %w", l.name, err)
+		case len(files) == 0:
+			return m, nil, fmt.Errorf("%s.ca_path: no files found in %s; add the CA certificates in PEM format", l.name, s.CAPath)
 		}
 		for _, file := range files {
 			data, err := l.readFile("ca_path", file)
@@ -65,6 +70,9 @@ func (l loader) load(s Settings) (m certBundle, warnings []string, err error) {
 		}
 	}
 	for _, c := range m.roots {
+		if c.BasicConstraintsValid && !c.IsCA {
+			warnings = append(warnings, fmt.Sprintf("%s: %q is not a CA certificate; only this certificate itself is trusted", l.name, c.Subject))
+		}
 		if l.now.After(c.NotAfter) {
 			warnings = append(warnings, fmt.Sprintf("%s: CA certificate %q expired on %s; certificates signed by it will be rejected", l.name, c.Subject, formatTimestamp(c.NotAfter)))
 		}
@@ -97,26 +105,29 @@ func (l loader) wrapReadError(settingName string, err error) error {
 	return fmt.Errorf("%s.%s: %w", l.name, settingName, err)
 }
 
-// listCAFiles returns the files in a CA directory. It skips hidden files, which some systems create to replace the
-// whole directory.
-func (l loader) listCAFiles(dir string) ([]string, error) {
+// listCAFiles returns the files in a CA directory and its subdirectories. It skips hidden files, which some systems
+// create to replace the whole directory, and links to directories.
+func listCAFiles(dir string) ([]string, error) {
 	entries, err := os.ReadDir(dir)
 	if err != nil {
-		return nil, fmt.Errorf("%s.ca_path: %w", l.name, err)
+		return nil, err
 	}
 	var files []string
 	for _, e := range entries {
 		path := filepath.Join(dir, e.Name())
 		info, err := os.Stat(path)
-		if err != nil {
-			return nil, fmt.Errorf("%s.ca_path: %w", l.name, err)
-		}
-		if !strings.HasPrefix(e.Name(), ".") && !info.IsDir() {
+		switch {
+		case err != nil:
+			return files, err
+		case strings.HasPrefix(e.Name(), "."):
+		case e.IsDir():
+			nested, err := listCAFiles(path)
+			if files = append(files, nested...); err != nil {
+				return files, err
+			}
+		case !info.IsDir():
 			files = append(files, path)
 		}
-	}
-	if len(files) == 0 {
-		return nil, fmt.Errorf("%s.ca_path: no files found in %s; add the CA certificates in PEM format", l.name, dir)
 	}
 	return files, nil
 }
@@ -129,11 +140,6 @@ func (l loader) parseCACerts(settingName, file string, data []byte) ([]*x509.Cer
 		return nil, fmt.Errorf("%s.%s: %s: %w", l.name, settingName, file, err)
 	case len(certs) == 0:
 		return nil, fmt.Errorf("%s.%s: %s does not contain a PEM certificate%s", l.name, settingName, file, describeNonCertContent(data))
-	}
-	for _, c := range certs {
-		if c.BasicConstraintsValid && !c.IsCA {
-			return nil, fmt.Errorf("%s.%s: %s contains a certificate for %q that is not a CA certificate; use the CA certificate instead", l.name, settingName, file, c.Subject)
-		}
 	}
 	return certs, nil
 }
