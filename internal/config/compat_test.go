@@ -137,6 +137,16 @@ func TestInvalidConfigsAreRejected(t *testing.T) {
 		`server = true raft_logstore { backend = "x" }`:                "unknown backend",
 		`server = true raft_logstore { wal { segment_size_mb = 0 } }`:  "between 1 and 1024",
 		`addresses { grpc = "unix:///x" } unix_sockets { mode = "x" }`: "invalid file mode",
+		`acl { enabled = true default_policy = "" }`:                   `acl.default_policy: unknown policy ""`,
+		`acl { enabled = true down_policy = "" }`:                      `acl.down_policy: unknown policy ""`,
+		`acl_datacenter = "a b"`:                                       "primary_datacenter can only contain",
+		`advertise_addr_ipv4 = "::1"`:                                  "wrong address family",
+		`advertise_addr_wan_ipv6 = "10.0.0.1"`:                         "wrong address family",
+		`dns_config { recursor_strategy = "best" }`:                    `unknown strategy "best"`,
+		`dns_config { soa { retry = -1 } }`:                            "must be at least 0, got -1",
+		`autopilot { min_quorum = -1 }`:                                "must be at least 0, got -1",
+		`performance { grpc_keepalive_timeout = "1ms" }`:               "must be at least 1s",
+		`protocol = 1`: "must be between 2 and 3",
 	} {
 		if _, _, err := resolveText(t, text); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: got %v, want a problem with %q", text, err, want)

@@ -29,7 +29,12 @@ func (v validator) validateDNS() {
 		c.AltDomain = ""
 	}
 	if s := c.DNS.RecursorStrategy; s != "sequential" && s != "random" {
-		v.warnAndUseDefault("dns_config.recursor_strategy", "unknown strategy %q (must be sequential or random)", s)
+		const key = "dns_config.recursor_strategy"
+		if s == "" {
+			v.warnAndUseDefault(key, "the strategy is empty")
+		} else {
+			v.addProblem([]string{key}, "use sequential or random", "unknown strategy %q", s)
+		}
 	}
 	if _, bad := c.DNS.ParseServiceTTLs(); bad != "" {
 		v.addProblem([]string{"dns_config.service_ttl"}, `use a duration such as "10s"`, "invalid TTL for %q: %q", bad, c.DNS.ServiceTTL[bad])

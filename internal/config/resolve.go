@@ -329,12 +329,19 @@ func (r *resolver) resolveTaggedAddresses(lan, wan netip.Addr) map[string]string
 		}
 		return netip.Addr{}
 	}
+	configured := func(key, text string, fallback netip.Addr, is4 bool) netip.Addr {
+		ip := r.resolveAddress(key, text, family(fallback, is4))
+		if ip != family(ip, is4) {
+			r.addProblem([]string{key}, "swap the IPv4 and IPv6 settings", "%s is in the wrong address family", ip)
+		}
+		return ip
+	}
 	add("lan", lan)
 	add("wan", wan)
-	add("lan_ipv4", r.resolveAddress("advertise_addr_ipv4", c.AdvertiseAddrIPv4, family(lan, true)))
-	add("lan_ipv6", r.resolveAddress("advertise_addr_ipv6", c.AdvertiseAddrIPv6, family(lan, false)))
-	add("wan_ipv4", r.resolveAddress("advertise_addr_wan_ipv4", c.AdvertiseAddrWANIPv4, family(wan, true)))
-	add("wan_ipv6", r.resolveAddress("advertise_addr_wan_ipv6", c.AdvertiseAddrWANIPv6, family(wan, false)))
+	add("lan_ipv4", configured("advertise_addr_ipv4", c.AdvertiseAddrIPv4, lan, true))
+	add("lan_ipv6", configured("advertise_addr_ipv6", c.AdvertiseAddrIPv6, lan, false))
+	add("wan_ipv4", configured("advertise_addr_wan_ipv4", c.AdvertiseAddrWANIPv4, wan, true))
+	add("wan_ipv6", configured("advertise_addr_wan_ipv6", c.AdvertiseAddrWANIPv6, wan, false))
 	maps.Copy(tags, c.TaggedAddresses)
 	return tags
 }

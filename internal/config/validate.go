@@ -147,7 +147,7 @@ func (v validator) validateNodeAndDatacenter() {
 		v.addProblem([]string{"data_dir"}, "set data_dir (or -data-dir) to a writable directory, or use -dev", "data_dir cannot be empty")
 	}
 	for key, name := range map[string]string{"datacenter": c.Datacenter, "primary_datacenter": c.PrimaryDatacenter} {
-		if datacenterName().MatchString(name) || (key == "primary_datacenter" && !c.isExplicitlySet(key)) {
+		if datacenterName().MatchString(name) || (key == "primary_datacenter" && name == c.Datacenter) {
 			continue
 		}
 		v.addProblem([]string{key}, "use a different name", "%s can only contain lowercase alphanumeric, - or _ characters. received: %q", key, name)
@@ -298,6 +298,15 @@ func (v validator) validateAndFixNumbers() {
 	for _, b := range []bound{
 		{"performance.raft_multiplier", c.Performance.RaftMultiplier, 1, 10},
 		{"raft_protocol", c.RaftProtocol, 3, 3},
+		{"protocol", c.Protocol, 2, 3},
+		{"autopilot.max_trailing_logs", c.Autopilot.MaxTrailingLogs, 0, 0},
+		{"autopilot.min_quorum", c.Autopilot.MinQuorum, 0, 0},
+		{"limits.kv_max_value_size", c.Limits.KVMaxValueSize, 0, 0},
+		{"limits.txn_max_req_len", c.Limits.TxnMaxReqLen, 0, 0},
+		{"dns_config.soa.refresh", c.DNS.SOA.Refresh, 0, 0},
+		{"dns_config.soa.retry", c.DNS.SOA.Retry, 0, 0},
+		{"dns_config.soa.expire", c.DNS.SOA.Expire, 0, 0},
+		{"dns_config.soa.min_ttl", c.DNS.SOA.MinTTL, 0, 0},
 		{"check_output_max_size", c.CheckOutputMaxSize, 1, 0},
 		{"dns_config.udp_answer_limit", c.DNS.UDPAnswerLimit, 0, 0},
 		{"dns_config.a_record_limit", c.DNS.ARecordLimit, 0, 0},
@@ -315,7 +324,6 @@ func (v validator) validateAndFixNumbers() {
 		v.warnAndUseDefault("xds.update_max_per_second", "must be greater than 0, got %v", rate)
 	}
 	for _, b := range []bound{
-		{"protocol", c.Protocol, 2, 3},
 		{"log_rotate_bytes", c.LogRotateBytes, 0, 0},
 		{"log_rotate_max_files", c.LogRotateMaxFiles, -1, 0},
 		{"audit.sink.rotate_bytes", c.Audit.Sink.RotateBytes, 0, 0},
@@ -336,8 +344,6 @@ func (v validator) validateAndFixNumbers() {
 		{"gossip_wan.gossip_nodes", c.GossipWAN.Nodes, 1, 0},
 		{"gossip_wan.suspicion_mult", c.GossipWAN.SuspicionMult, 1, 0},
 		{"gossip_wan.retransmit_mult", c.GossipWAN.RetransmitMult, 1, 0},
-		{"autopilot.max_trailing_logs", c.Autopilot.MaxTrailingLogs, 0, 0},
-		{"autopilot.min_quorum", c.Autopilot.MinQuorum, 0, 0},
 		{"dns_config.soa.refresh", c.DNS.SOA.Refresh, 0, math.MaxInt32},
 		{"dns_config.soa.retry", c.DNS.SOA.Retry, 0, math.MaxInt32},
 		{"dns_config.soa.expire", c.DNS.SOA.Expire, 0, math.MaxInt32},
@@ -368,15 +374,20 @@ func (v validator) clampRequestSize(key string, size *int) {
 
 func (v validator) validateAndFixDurations() {
 	c := v.c
-	if minimum := 6 * time.Hour; c.ServerRejoinAgeMax < minimum {
-		v.addProblem([]string{"server_rejoin_age_max"}, "use a longer duration", "must be at least %[2]v, got %[1]v", c.ServerRejoinAgeMax, minimum)
-	}
-	for _, b := range []struct {
+	type bound struct {
 		key       string
 		value, lo time.Duration
-	}{
+	}
+	for _, b := range []bound{
+		{"server_rejoin_age_max", c.ServerRejoinAgeMax, 6 * time.Hour},
 		{"performance.grpc_keepalive_interval", c.Performance.GRPCKeepaliveInterval, time.Second},
 		{"performance.grpc_keepalive_timeout", c.Performance.GRPCKeepaliveTimeout, time.Second},
+	} {
+		if b.value < b.lo {
+			v.addProblem([]string{b.key}, "use a longer duration", "must be at least %[2]v, got %[1]v", b.value, b.lo)
+		}
+	}
+	for _, b := range []bound{
 		{"http_config.read_header_timeout", c.HTTP.ReadHeaderTimeout, time.Millisecond},
 		{"http_config.idle_timeout", c.HTTP.IdleTimeout, time.Millisecond},
 		{"retry_interval", c.RetryInterval, time.Millisecond},
@@ -499,11 +510,12 @@ func (v validator) validateEnumsAndUI() {
 		v.addProblem([]string{"default_intention_policy"}, "use allow or deny", "unknown policy %q", p)
 	}
 	if c.ACL.Enabled {
-		// "Deny" and "dney" are most likely meant as "deny", so neither may be treated as "allow".
-		if p := c.ACL.DefaultPolicy; p != "allow" && p != "deny" && p != "" {
+		// "Deny" and "dney" are most likely meant as "deny", and "" comes from an unset template variable, so none of
+		// them may be treated as "allow".
+		if p := c.ACL.DefaultPolicy; p != "allow" && p != "deny" {
 			v.addProblem([]string{"acl.default_policy"}, "use allow or deny", "unknown policy %q", p)
 		}
-		if p := c.ACL.DownPolicy; !slices.Contains([]string{"", "allow", "deny", "extend-cache", "async-cache"}, p) {
+		if p := c.ACL.DownPolicy; !slices.Contains([]string{"allow", "deny", "extend-cache", "async-cache"}, p) {
 			v.addProblem([]string{"acl.down_policy"}, "use extend-cache, async-cache, deny or allow", "unknown policy %q", p)
 		}
 	}
