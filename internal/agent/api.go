@@ -114,6 +114,10 @@ func (l apiAdapter) Self() agentapi.Self {
 		"services":       strconv.Itoa(len(a.services.state.Services())),
 	}
 	s.Stats["consul"]["blocking_queries"] = strconv.FormatInt(a.mux.BlockingQueryCount(), 10)
+	if rt.Server {
+		known := wanCoordinates{datacenter: rt.Datacenter, pool: a.wan}.datacenterNamesByDistance()
+		s.Stats["consul"]["known_datacenters"] = strconv.Itoa(len(known))
+	}
 	s.Stats["consul"]["acl"] = aclStatsValue(a.acls.Phase())
 	return s
 }

@@ -107,6 +107,9 @@ func gossipIdentity(rt *config.Runtime, nodeID string, server identity.Identity)
 	if !ident.Bootstrap {
 		ident.Expect = rt.Expect
 	}
+	if len(rt.GRPC) > 0 {
+		ident.GRPCPort = rt.Ports.GRPC
+	}
 	if rt.Peering.Enabled && len(rt.GRPCTLS) > 0 {
 		ident.GRPCTLSPort = rt.Ports.GRPCTLS
 	}

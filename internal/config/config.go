@@ -129,9 +129,9 @@ type Config struct {
 	// already contains a keyring.
 	Encrypt string `key:"encrypt" flag:"encrypt" secret:"yes" debug:"EncryptKey"`
 	// Reject unencrypted gossip. Disable this only while rolling out gossip encryption.
-	EncryptVerifyIncoming bool `key:"encrypt_verify_incoming" default:"true"`
+	EncryptVerifyIncoming bool `key:"encrypt_verify_incoming" default:"true" debug:"StaticRuntimeConfig.EncryptVerifyIncoming"`
 	// Encrypt all outgoing gossip. Disable this only while rolling out gossip encryption.
-	EncryptVerifyOutgoing bool `key:"encrypt_verify_outgoing" default:"true"`
+	EncryptVerifyOutgoing bool `key:"encrypt_verify_outgoing" default:"true" debug:"StaticRuntimeConfig.EncryptVerifyOutgoing"`
 	// Do not persist the gossip keyring in data_dir. The agent then uses the encrypt setting on every start.
 	DisableKeyringFile bool `key:"disable_keyring_file" default:"false" flag:"disable-keyring-file"`
 	// Disable network coordinates.

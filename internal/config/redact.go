@@ -8,6 +8,7 @@ import (
 
 	"github.com/ctl-sh/ctl/internal/config/joinspec"
 	"github.com/ctl-sh/ctl/internal/config/schema"
+	"github.com/ctl-sh/ctl/internal/util/buildinfo"
 )
 
 // redactedText replaces every secret.
@@ -25,7 +26,7 @@ func (c *Config) Redacted() map[string]any {
 	return m
 }
 
-// Redacted returns Config.Redacted with the addresses that Resolve determined.
+// Redacted returns Config.Redacted with the addresses that Resolve determined, and the version.
 func (r *Runtime) Redacted() map[string]any {
 	m := r.Config.Redacted()
 	m["NodeName"] = r.NodeName
@@ -38,9 +39,54 @@ func (r *Runtime) Redacted() map[string]any {
 			m[strings.Replace(name, "*", "AdvertiseAddr", 1)] = "tcp://" + e.Advertise.String()
 		}
 	}
-	m["HTTPAddrs"], m["HTTPSAddrs"], m["DNSAddrs"] = listenerURLs(r.HTTP), listenerURLs(r.HTTPS), listenerURLs(r.DNS)
-	m["TaggedAddresses"] = r.TaggedAddresses
+	dns := listenerURLs(r.DNS)
+	for _, l := range r.DNS {
+		dns = append(dns, "udp://"+l.Address)
+	}
+	build := buildinfo.Get()
+	for path, value := range map[string]any{
+		"ClientAddrs":     append([]string{}, r.ClientAddrs...),
+		"DNSAddrs":        dns,
+		"GRPCAddrs":       listenerURLs(r.GRPC),
+		"GRPCTLSAddrs":    listenerURLs(r.GRPCTLS),
+		"HTTPAddrs":       listenerURLs(r.HTTP),
+		"HTTPSAddrs":      listenerURLs(r.HTTPS),
+		"TaggedAddresses": r.TaggedAddresses,
+
+		"Version":           buildinfo.ConsulCompat,
+		"VersionPrerelease": "",
+		"VersionMetadata":   "ctl",
+		"Revision":          build.Commit,
+		"BuildDate":         build.Date,
+
+		// Consul has these settings in another form, or in a second place.
+		"ACLResolverSettings.ACLsEnabled":    r.ACL.Enabled,
+		"ACLResolverSettings.Datacenter":     r.Datacenter,
+		"ACLResolverSettings.NodeName":       r.NodeName,
+		"ACLTokens.DataDir":                  r.DataDir,
+		"RaftLogStoreConfig.WAL.SegmentSize": r.RaftLogStore.WAL.SegmentSizeMB << 20,
+		"TLS.AutoTLS":                        r.AutoEncrypt.TLS,
+		"TLS.Domain":                         r.Domain,
+		"TLS.EnableAgentTLSForChecks":        r.EnableAgentTLSForChecks,
+		"TLS.NodeName":                       r.NodeName,
+		"TLS.ServerMode":                     r.Server,
+		"Telemetry.AllowedPrefixes":          withoutPrefix(r.Telemetry.PrefixFilter, "+"),
+		"Telemetry.BlockedPrefixes":          withoutPrefix(r.Telemetry.PrefixFilter, "-"),
+	} {
+		setNestedValue(m, strings.Split(path, "."), value)
+	}
 	return m
+}
+
+// withoutPrefix returns the rest of each element of list that starts with prefix.
+func withoutPrefix(list []string, prefix string) []string {
+	out := []string{}
+	for _, s := range list {
+		if rest, ok := strings.CutPrefix(s, prefix); ok {
+			out = append(out, rest)
+		}
+	}
+	return out
 }
 
 func listenerURLs(list []Listener) []string {
@@ -60,6 +106,9 @@ func (c *Config) redactedValue(k *schema.Key) any {
 	case string:
 		if k.Secret && d != "" {
 			return redactedText
+		}
+		if strings.HasSuffix(k.Path, ".tls_cipher_suites") || k.Kind == schema.StringOrStrings {
+			return strings.FieldsFunc(d, func(r rune) bool { return r == ',' || r == ' ' })
 		}
 	case []string:
 		return redactJoinEntries(d)

@@ -65,6 +65,8 @@ type Runtime struct {
 	// SerfWAN is the endpoint for gossip between datacenters; not valid on a client or if it is
 	// disabled.
 	SerfWAN Endpoint
+	// ClientAddrs are the IP addresses in client_addr, with templates expanded.
+	ClientAddrs []string
 	// HTTP, HTTPS and DNS are the listeners for clients, in order; empty if disabled.
 	HTTP, HTTPS, DNS []Listener
 	// GRPC lists the listeners that serve proxy configuration.
@@ -393,6 +395,11 @@ func (r *resolver) resolveClientListeners() {
 		r.addProblem([]string{"client_addr"}, "specify a space-separated list of IP addresses or a template", "%s", err.Error())
 	} else if len(common) == 0 {
 		r.addWarning("client_addr", "client_addr is empty, client services (DNS, HTTP, HTTPS, GRPC) will not be listening for connections")
+	}
+	for _, e := range common {
+		if e.Unix == "" {
+			r.rt.ClientAddrs = append(r.rt.ClientAddrs, e.IP.String())
+		}
 	}
 	r.rt.DNS = r.resolveListeners("DNS", "addresses.dns", "ports.dns", c.Addresses.DNS, c.Ports.DNS, common)
 	r.rt.GRPC = r.resolveListeners("gRPC", "addresses.grpc", "ports.grpc", c.Addresses.GRPC, c.Ports.GRPC, common)

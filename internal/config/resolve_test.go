@@ -322,6 +322,9 @@ func TestRedacted(t *testing.T) {
 		"EncryptKey": "hidden", "ServerMode": true, "HTTPPort": 8500, "GRPCPort": -1, "GRPCTLSPort": -1, "ConnectEnabled": true, "NodeName": "host7",
 		"SerfBindAddrLAN": "tcp://127.0.0.2:8301", "SerfAdvertiseAddrLAN": "tcp://127.0.0.2:8301", "RPCAdvertiseAddr": "tcp://127.0.0.2:8300",
 		"RetryJoinIntervalLAN": "30s", "AdvertiseAddrLAN": "127.0.0.2", "GossipLANProbeInterval": "1s", "AutopilotMinQuorum": 0, "LeaveOnTerm": false,
+		"ClientAddrs": []string{"127.0.0.1"}, "GRPCAddrs": []string{}, "GRPCTLSAddrs": []string{}, "Version": "1.21.4",
+		"DNSAddrs": []string{"tcp://127.0.0.1:8600", "udp://127.0.0.1:8600"}, "GossipWANGossipInterval": "500ms",
+		"StaticRuntimeConfig": map[string]any{"EncryptVerifyIncoming": true, "EncryptVerifyOutgoing": true},
 	} {
 		if !cmp.Equal(m[name], want) {
 			t.Errorf("%s is %v, want %v", name, m[name], want)

@@ -251,9 +251,9 @@ type RequestLimits struct {
 // GossipLAN is the timing of gossip inside the datacenter.
 type GossipLAN struct {
 	// Number of random members to gossip to in each round.
-	Nodes int `key:"gossip_nodes" default:"3"`
+	Nodes int `key:"gossip_nodes" default:"3" debug:"GossipLANGossipNodes"`
 	// Interval between gossip rounds.
-	Interval time.Duration `key:"gossip_interval" default:"200ms"`
+	Interval time.Duration `key:"gossip_interval" default:"200ms" debug:"GossipLANGossipInterval"`
 	// Interval between failure detection probes. Each probe targets a random member.
 	ProbeInterval time.Duration `key:"probe_interval" default:"1s"`
 	// How long to wait for a probe response before trying indirect probes through other members.
@@ -267,9 +267,9 @@ type GossipLAN struct {
 // GossipWAN is the timing of gossip between datacenters.
 type GossipWAN struct {
 	// Number of random members to gossip to in each round.
-	Nodes int `key:"gossip_nodes" default:"3"`
+	Nodes int `key:"gossip_nodes" default:"3" debug:"GossipWANGossipNodes"`
 	// Interval between gossip rounds.
-	Interval time.Duration `key:"gossip_interval" default:"500ms"`
+	Interval time.Duration `key:"gossip_interval" default:"500ms" debug:"GossipWANGossipInterval"`
 	// Interval between failure detection probes. Each probe targets a random member.
 	ProbeInterval time.Duration `key:"probe_interval" default:"5s"`
 	// How long to wait for a probe response before trying indirect probes through other members.
@@ -283,9 +283,9 @@ type GossipWAN struct {
 // RaftLogStore configures Raft log storage.
 type RaftLogStore struct {
 	// Raft log storage backend: default or wal, which are equivalent. boltdb is not supported.
-	Backend string `key:"backend" default:"default" debug:"RaftLogStoreBackend"`
+	Backend string `key:"backend" default:"default" debug:"RaftLogStoreConfig.Backend"`
 	// Has no effect: the most recent log entries (up to 1024 entries or 16 MiB) are always cached in memory.
-	DisableLogCache bool `key:"disable_log_cache" default:"false" debug:"RaftLogStoreDisableLogCache"`
+	DisableLogCache bool `key:"disable_log_cache" default:"false" debug:"RaftLogStoreConfig.DisableLogCache"`
 	// Raft log verification settings.
 	Verification RaftVerification `key:"verification"`
 	// Write-ahead log (WAL) settings.
@@ -295,15 +295,15 @@ type RaftLogStore struct {
 // RaftVerification is the comparison of the log between servers.
 type RaftVerification struct {
 	// Has no effect: log entries are always checksummed, and servers compare their state every ten minutes.
-	Enabled bool `key:"enabled" default:"false" debug:"RaftLogStoreVerificationEnabled"`
+	Enabled bool `key:"enabled" default:"false" debug:"RaftLogStoreConfig.Verification.Enabled"`
 	// Has no effect: servers always compare their state every ten minutes.
-	Interval time.Duration `key:"interval" default:"0s" debug:"RaftLogStoreVerificationInterval"`
+	Interval time.Duration `key:"interval" default:"0s" debug:"RaftLogStoreConfig.Verification.Interval"`
 }
 
 // RaftWAL configures the write-ahead log.
 type RaftWAL struct {
 	// Size of each WAL segment file in MiB, from 1 to 1024.
-	SegmentSizeMB int `key:"segment_size_mb" default:"64" debug:"RaftLogStoreWALSegmentSizeMB"`
+	SegmentSizeMB int `key:"segment_size_mb" default:"64" debug:"RaftLogStoreConfig.WAL.SegmentSizeMB"`
 }
 
 // Autopilot holds the initial autopilot settings.
@@ -331,7 +331,7 @@ type UI struct {
 	ContentPath string `key:"content_path" default:"/ui/" flag:"ui-content-path" debug:"UIConfig.ContentPath"`
 	// URL templates for links to external dashboards, keyed by object type. The "service" template can use
 	// {{Service.Name}}, {{Service.Namespace}}, {{Service.Partition}} and {{Datacenter}}.
-	DashboardURLTemplates map[string]string `key:"dashboard_url_templates"`
+	DashboardURLTemplates map[string]string `key:"dashboard_url_templates" debug:"UIConfig.DashboardURLTemplates"`
 }
 
 // Telemetry configures metrics.
@@ -345,7 +345,7 @@ type Telemetry struct {
 	// Allow metrics that do not match any prefix_filter rule.
 	FilterDefault bool `key:"filter_default" default:"true"`
 	// Has no effect: Prometheus metrics are always available, and series do not expire.
-	PrometheusRetentionTime time.Duration `key:"prometheus_retention_time" default:"0s"`
+	PrometheusRetentionTime time.Duration `key:"prometheus_retention_time" default:"0s" debug:"Telemetry.PrometheusOpts.Expiration"`
 	// Address (host:port) of a statsd server. Metrics are sent over UDP every ten seconds.
 	StatsdAddr string `key:"statsd_address"`
 	// Address (host:port) of a statsite server. Metrics are sent over TCP.
@@ -434,7 +434,7 @@ type ACL struct {
 	// time. Set this on all servers.
 	EnableTokenReplication bool `key:"enable_token_replication" default:"false" debug:"ACLTokenReplication"`
 	// Save agent tokens that are set through the API, so that they survive a restart.
-	EnableTokenPersistence bool `key:"enable_token_persistence" default:"false" debug:"ACLEnableTokenPersistence"`
+	EnableTokenPersistence bool `key:"enable_token_persistence" default:"false" debug:"ACLTokens.EnablePersistence"`
 	// Tokens used by this agent.
 	Tokens ACLTokens `key:"tokens"`
 }

@@ -627,11 +627,10 @@ func (s *Server) Stats() map[string]map[string]string {
 	l := s.node.Leadership().Get()
 	return map[string]map[string]string{
 		"consul": {
-			"server":            "true",
-			"leader":            strconv.FormatBool(l.IsLeader),
-			"leader_addr":       l.LeaderAddr,
-			"bootstrap":         strconv.FormatBool(s.cfg.BootstrapExpect == 1),
-			"known_datacenters": "1",
+			"server":      "true",
+			"leader":      strconv.FormatBool(l.IsLeader),
+			"leader_addr": l.LeaderAddr,
+			"bootstrap":   strconv.FormatBool(s.cfg.BootstrapExpect == 1),
 		},
 		"raft": maps.Clone(s.node.Stats()),
 	}
