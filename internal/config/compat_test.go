@@ -123,6 +123,17 @@ func TestConsulConfigsAreAccepted(t *testing.T) {
 	}
 }
 
+func TestKeysOfConfigEntriesAreRedacted(t *testing.T) {
+	const text = `config_entries { bootstrap = [{ private_key = "s3cret" }, { PrivateKey = "s3cret" }] }`
+	rt, _, err := resolveText(t, text)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if got := fmt.Sprint(rt.Redacted()["ConfigEntryBootstrap"]); strings.Contains(got, "s3cret") {
+		t.Errorf("%s: got %s, want no key", text, got)
+	}
+}
+
 // TestInvalidConfigsAreRejected loads the invalid neighbors of those configurations.
 func TestInvalidConfigsAreRejected(t *testing.T) {
 	for text, want := range map[string]string{

@@ -151,8 +151,8 @@ func setNestedValue(m map[string]any, path []string, v any) {
 	m[path[len(path)-1]] = v
 }
 
-// redactDefinitions returns definitions without values that may be secret: tokens, and the headers
-// and bodies that checks send.
+// redactDefinitions returns definitions without values that may be secret: tokens, the private keys in config entries,
+// and the headers and bodies that checks send.
 func redactDefinitions(list []schema.Definition) []any {
 	out := make([]any, 0, len(list))
 	for _, d := range list {
@@ -169,7 +169,7 @@ func redactSecretFields(v any) any {
 	case map[string]any:
 		for k, e := range d {
 			switch strings.ToLower(k) {
-			case "token", "header", "body":
+			case "token", "header", "body", "privatekey", "private_key":
 				d[k] = redactedText
 			default:
 				d[k] = redactSecretFields(e)
