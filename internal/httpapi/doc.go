@@ -74,7 +74,8 @@
 // so "a//b", "a/../b" and paths with percent-encoded bytes are different keys. Consul redirects such paths to a cleaned
 // one, which merges distinct keys. A literal slash right after the prefix ("/v1/kv//a") is redirected to the path
 // without it, as in Consul, because keys do not begin with a slash; "%2Fa" reaches the handler. All other paths with
-// "//", "/./" or "/../" are redirected to the cleaned path with 307, which preserves method and body.
+// "//", "/./" or "/../" are redirected to the cleaned path: a GET with 301, and other requests with 307, which
+// preserves method and body.
 //
 // Differences from Consul: an invalid query string or a path with unprintable characters gets an explanation instead of
 // an empty body, and ns=default and partition=default are accepted.

@@ -35,7 +35,10 @@ func (m *Mux) matchRoute(x *exchange) *encodedResponse {
 		if rawQuery != "" {
 			location += "?" + rawQuery
 		}
-		return redirectResponse(http.StatusTemporaryRedirect, location)
+		if method == http.MethodGet {
+			return redirectResponse(http.StatusMovedPermanently, location)
+		}
+		return redirectResponse(http.StatusTemporaryRedirect, location) // after a 301, clients send a GET instead
 	case e == nil, e.internal && x.r != nil: // Internal routes do not exist for clients
 		return m.unknownPathResponse(x.path.decoded)
 	case m.cfg.isPathBlocked(x.path.decoded):

@@ -1,8 +1,10 @@
 package httpapi
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
+	"math"
 	"net/http"
 	"net/url"
 	"strconv"
@@ -32,23 +34,42 @@ func (o optionParser) parseOptions(q url.Values, h http.Header, route *Route, di
 	if len(q) == 0 && len(h) == 0 && (!discovery || o.discoveryMaxStale == 0) {
 		return opts, nil
 	}
-	if err := rejectEnterpriseOptions(q, h, route.Unscoped); err != nil {
+	if err := rejectEnterpriseOptions(q, h, route); err != nil {
 		return opts, err
 	}
 	if opts.Datacenter = q.Get("datacenter"); opts.Datacenter == "" {
 		opts.Datacenter = q.Get("dc")
 	}
+	if opts.Datacenter != "" && route.ignores(datacenterOption) {
+		opts.Datacenter = ""
+	}
 	reads := route.Method == http.MethodGet || route.Reads
 	if !reads && route.WhereOf == nil {
 		return opts, nil
 	}
-	if err := o.parseConsistencyMode(q, discovery, &opts); err != nil || !reads {
+	if err := o.parseConsistencyMode(q, discovery, &opts); err != nil && !route.ignores(consistencyOptions) {
 		return opts, err
 	}
-	if err := parseCacheControl(h, &opts); err != nil {
+	if !reads {
+		return opts, nil
+	}
+	if err := parseCacheControl(h, &opts); err != nil && !route.ignores(cacheControlOption) {
 		return opts, err
 	}
-	return opts, parseBlockingParams(q, &opts)
+	if err := parseBlockingParams(q, &opts); err != nil && !route.ignores(blockingOptions) {
+		return opts, err
+	}
+	return opts, nil
+}
+
+// ValidateReadOptions fails with BadRequest if the query parameters for reads, such as wait, are invalid. The engine
+// does not check them for a write, but Consul does on a few routes.
+func (r *Request) ValidateReadOptions() error {
+	if len(r.Query) == 0 {
+		return nil
+	}
+	var opts query.Options
+	return cmp.Or(optionParser{useCache: true}.parseConsistencyMode(r.Query, false, &opts), parseBlockingParams(r.Query, &opts))
 }
 
 // queryForForwarding returns the raw query string that conveys opts to another agent, including values added by this
@@ -66,22 +87,22 @@ func (o optionParser) queryForForwarding(raw string, q url.Values, opts query.Op
 	return more.Encode()
 }
 
-// rejectEnterpriseOptions rejects namespaces and partitions other than "default", which is the only one. Namespaces are
-// rejected only on routes that support them in Consul.
-func rejectEnterpriseOptions(q url.Values, h http.Header, unscoped bool) error {
-	for _, c := range []struct{ param, header, text string }{
-		{"ns", "X-Consul-Namespace", textNamespaces},
-		{"partition", "X-Consul-Partition", textPartitions},
+// rejectEnterpriseOptions rejects namespaces and partitions other than "default", which is the only one, on the routes
+// that support them in Consul.
+func rejectEnterpriseOptions(q url.Values, h http.Header, route *Route) error {
+	for _, c := range []struct {
+		option              optionSet
+		param, header, text string
+	}{
+		{namespaceOption, "ns", "X-Consul-Namespace", textNamespaces},
+		{partitionOption, "partition", "X-Consul-Partition", textPartitions},
 	} {
-		if unscoped && c.param == "ns" {
-			continue
-		}
 		if len(q) > 0 {
-			if v := q.Get(c.param); v != "" && v != "default" {
+			if v := q.Get(c.param); v != "" && v != "default" && !route.ignores(c.option) {
 				return failure.New(failure.BadRequest, fmt.Sprintf("Invalid query parameter: %q - %s", c.param, c.text))
 			}
 		}
-		if v := firstHeaderValue(h, c.header); v != "" && v != "default" {
+		if v := firstHeaderValue(h, c.header); v != "" && v != "default" && !route.ignores(c.option) {
 			return failure.New(failure.BadRequest, fmt.Sprintf("Invalid header: %q - %s", c.header, c.text))
 		}
 	}
@@ -129,10 +150,10 @@ func (o optionParser) parseConsistencyMode(q url.Values, discovery bool, opts *q
 func parseBlockingParams(q url.Values, opts *query.Options) error {
 	if v := q.Get("wait"); v != "" {
 		d, err := time.ParseDuration(v)
-		if err != nil || d < 0 {
+		if err != nil {
 			return failure.New(failure.BadRequest, failure.TextInvalidWait)
 		}
-		opts.MaxWait = d
+		opts.MaxWait = max(d, 0)
 	}
 	if v := q.Get("index"); v != "" {
 		n, err := strconv.ParseUint(v, 10, 64)
@@ -152,16 +173,15 @@ func parseCacheControl(h http.Header, opts *query.Options) error {
 		return nil
 	}
 	for directive := range strings.SplitSeq(v, ",") {
-		name, value, _ := strings.Cut(strings.ToLower(strings.TrimSpace(directive)), "=")
-		switch name {
-		case "must-revalidate":
+		switch name, value, hasValue := strings.Cut(strings.ToLower(strings.TrimSpace(directive)), "="); {
+		case name == "must-revalidate":
 			opts.MustRevalidate = true
-		case "max-age", "stale-if-error":
-			n, err := strconv.ParseUint(value, 10, 31)
+		case hasValue && (name == "max-age" || name == "stale-if-error"):
+			n, err := strconv.ParseInt(value, 10, 64)
 			if err != nil {
 				return failure.New(failure.BadRequest, "Invalid Cache-Control header.")
 			}
-			age := time.Duration(n) * time.Second // n has at most 31 bits
+			age := time.Duration(min(max(n, 0), math.MaxInt32)) * time.Second
 			if name == "stale-if-error" {
 				opts.StaleIfError = age
 				continue

@@ -104,9 +104,9 @@ func TestHTTPConventions(t *testing.T) {
 		{name: "unknown API path", request: "GET /v1/no/such", wantStatus: 404, wantHeaders: map[string]string{"Content-Type": contentTypeText}, wantBody: "Invalid URL path: not a recognized HTTP API endpoint\n"},
 		{name: "unknown path", request: "GET /nowhere", wantStatus: 404, wantHeaders: map[string]string{"Content-Type": contentTypeText}, wantBody: "*"},
 		{name: "root", request: "GET /", wantStatus: 200, wantBody: "*"},
-		{name: "no slash after kv", request: "GET /v1/kv?recurse", wantStatus: 307, wantHeaders: map[string]string{"Location": "/v1/kv/?recurse"}, wantBody: "*"},
+		{name: "no slash after kv", request: "GET /v1/kv?recurse", wantStatus: 301, wantHeaders: map[string]string{"Location": "/v1/kv/?recurse"}, wantBody: "*"},
 		{name: "slashes before a key", request: "PUT /v1/kv//a?cas=0", wantStatus: 307, wantHeaders: map[string]string{"Location": "/v1/kv/a?cas=0"}, wantBody: "*"},
-		{name: "slashes elsewhere", request: "GET /v1//agent/self", wantStatus: 307, wantHeaders: map[string]string{"Location": "/v1/agent/self"}, wantBody: "*"},
+		{name: "slashes elsewhere", request: "GET /v1//agent/self", wantStatus: 301, wantHeaders: map[string]string{"Location": "/v1/agent/self"}, wantBody: "*"},
 		{name: "dots elsewhere", request: "GET /v1/kv/../agent/version", wantStatus: 404, wantBody: "*"}, // a key, not a path
 		{name: "unprintable", request: "GET /v1/kv/a%00b", wantStatus: 400, wantBody: "*"},
 		{name: "unprintable escape", request: "GET /v1/kv/a%1b", wantStatus: 400, wantBody: "*"},
