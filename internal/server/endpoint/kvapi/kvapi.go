@@ -79,10 +79,25 @@ func (a *kvAPI) handleGetOrListKeys(ctx context.Context, r *httpapi.Request) (*h
 		return a.handleListDeletedKeys(ctx, r, key)
 	case r.Has("at"):
 		return a.handleGetKeyAtIndex(ctx, r, key)
-	case r.Has("since") && (r.Has("keys") || r.Has("recurse")):
+	case r.Has("since") && isList(r):
 		return a.handleListWrittenSince(ctx, r, key)
-	case r.Has("limit") && (r.Has("keys") || r.Has("recurse")):
-		return a.handleListPage(ctx, r, key)
+	case r.Has("limit") && isList(r):
+		// Consul ignores limit, so an invalid one is an error only if the client is evidently paging.
+		if _, err := parseLimitParam(r); err == nil || r.Has("after") {
+			return a.handleListPage(ctx, r, key)
+		}
+	}
+	if clean := cleanKey(key); clean != key {
+		return a.handleReadUncleanKey(ctx, r, key, clean)
+	}
+	return a.handleRead(ctx, r, key)
+}
+
+func isList(r *httpapi.Request) bool { return r.Has("keys") || r.Has("recurse") }
+
+// handleRead serves the reads that Consul has: one key, or the entries or names with a prefix.
+func (a *kvAPI) handleRead(ctx context.Context, r *httpapi.Request, key string) (*httpapi.Response, error) {
+	switch {
 	case r.Has("keys"):
 		return a.handleListKeys(ctx, r, key)
 	case r.Has("recurse"):
@@ -178,6 +193,9 @@ func keySeparatorParam(r *httpapi.Request) string {
 }
 
 func (a *kvAPI) handlePutKey(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+	if err := r.ValidateReadOptions(); err != nil {
+		return nil, err
+	}
 	key := r.PathValue("key")
 	if key == "" {
 		return nil, errMissingKey
@@ -227,7 +245,7 @@ func (a *kvAPI) applyLockOrUnlock(ctx context.Context, l *session.Lock) (*httpap
 
 func (a *kvAPI) handleDeleteKey(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
 	c := kv.Change{Op: kv.Delete, Key: r.PathValue("key")}
-	if err := rejectConflictingParams(r, "recurse", "cas"); err != nil {
+	if err := cmp.Or(r.ValidateReadOptions(), rejectConflictingParams(r, "recurse", "cas")); err != nil {
 		return nil, err
 	}
 	require := authz.Require

@@ -79,7 +79,7 @@ func TestInvalidPages(t *testing.T) {
 	_, h := newTestServer(t, authz.Open{})
 	for _, limit := range []string{"", "0", "-1", "x", "10001"} {
 		w := httptest.NewRecorder()
-		h.ServeHTTP(w, httptest.NewRequest("GET", "/v1/kv/?keys&limit="+limit, nil))
+		h.ServeHTTP(w, httptest.NewRequest("GET", "/v1/kv/?keys&after=a&limit="+limit, nil))
 		if w.Code != 400 || !strings.Contains(w.Body.String(), "from 1 to 10000") {
 			t.Errorf("limit %q: %d %s", limit, w.Code, w.Body)
 		}
