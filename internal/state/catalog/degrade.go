@@ -54,3 +54,19 @@ func applyDegradeCheck(tx *store.WriteTxn, report *Check) (any, error) {
 	}
 	return nil, putCheck(tx, c)
 }
+
+// SetCheckStatus changes the status and output of the stored check c at the time now, in Unix seconds or 0. It does
+// nothing if the check's node or service is being deregistered.
+func SetCheckStatus(tx *store.WriteTxn, c *Check, status, output string, now int64) error {
+	if n, err := NodeByName(tx.Txn, c.Node); n == nil {
+		return err
+	}
+	if c.ServiceID != "" {
+		if s, err := ServiceByID(tx.Txn, c.Node, c.ServiceID); s == nil {
+			return err
+		}
+	}
+	changed := *c
+	changed.Status, changed.Output, changed.Since = status, output, now
+	return putCheck(tx, &changed)
+}

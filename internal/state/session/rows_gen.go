@@ -354,8 +354,8 @@ func (z ServiceCheck) Msgsize() (s int) {
 func (z *Session) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
 	// check for omitted fields
-	zb0001Len := uint32(11)
-	var zb0001Mask uint16 /* 11 bits */
+	zb0001Len := uint32(12)
+	var zb0001Mask uint16 /* 12 bits */
 	_ = zb0001Mask
 	if z.Name == "" {
 		zb0001Len--
@@ -369,9 +369,13 @@ func (z *Session) MarshalMsg(b []byte) (o []byte, err error) {
 		zb0001Len--
 		zb0001Mask |= 0x20
 	}
-	if z.Time == 0 {
+	if z.UpdatesChecks == false {
 		zb0001Len--
 		zb0001Mask |= 0x100
+	}
+	if z.Time == 0 {
+		zb0001Len--
+		zb0001Mask |= 0x200
 	}
 	// variable map header, size zb0001Len
 	o = append(o, 0x80|uint8(zb0001Len))
@@ -429,6 +433,11 @@ func (z *Session) MarshalMsg(b []byte) (o []byte, err error) {
 			}
 		}
 		if (zb0001Mask & 0x100) == 0 { // if not omitted
+			// string "u"
+			o = append(o, 0xa1, 0x75)
+			o = msgp.AppendBool(o, z.UpdatesChecks)
+		}
+		if (zb0001Mask & 0x200) == 0 { // if not omitted
 			// string "e"
 			o = append(o, 0xa1, 0x65)
 			o = msgp.AppendInt64(o, z.Time)
@@ -574,6 +583,12 @@ func (z *Session) UnmarshalMsg(bts []byte) (o []byte, err error) {
 					}
 				}
 			}
+		case "u":
+			z.UpdatesChecks, bts, err = msgp.ReadBoolBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "UpdatesChecks")
+				return
+			}
 		case "e":
 			z.Time, bts, err = msgp.ReadInt64Bytes(bts)
 			if err != nil {
@@ -614,6 +629,6 @@ func (z *Session) Msgsize() (s int) {
 	for za0002 := range z.ServiceChecks {
 		s += 1 + 2 + msgp.StringPrefixSize + len(z.ServiceChecks[za0002].ID) + 2 + msgp.StringPrefixSize + len(z.ServiceChecks[za0002].Namespace)
 	}
-	s += 2 + msgp.Int64Size + 2 + msgp.Uint64Size + 2 + msgp.Uint64Size
+	s += 2 + msgp.BoolSize + 2 + msgp.Int64Size + 2 + msgp.Uint64Size + 2 + msgp.Uint64Size
 	return
 }

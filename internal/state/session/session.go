@@ -59,7 +59,7 @@ func Module() store.Module {
 			New: func() codec.Message { return new(Session) },
 		}},
 		Commands: []store.Command{
-			store.NewCommand(TypeCreate, "session.create", applyCreate).WithFormat(2),
+			store.NewCommand(TypeCreate, "session.create", applyCreate).WithFormat(2).WithFieldsFormat(formatSessionChecks),
 			store.NewCommand(TypeInvalidate, "session.end", applyInvalidate).WithFormat(2),
 			store.NewCommand(TypeLock, "session.lock", applyLock).WithFormat(2),
 		},
@@ -78,6 +78,9 @@ func Module() store.Module {
 			{Name: "session.locks-of-session", Table: Table, OnDelete: func(tx *store.WriteTxn, row any) error {
 				s := row.(*Session)
 				return kv.ReleaseSessionLocks(tx, s.ID, s.Behavior == Delete, min(s.LockDelay, MaxLockDelay))
+			}},
+			{Name: "session.checks-of-session", Table: Table, OnDelete: func(tx *store.WriteTxn, row any) error {
+				return failChecks(tx, row.(*Session))
 			}},
 		},
 	}
@@ -101,11 +104,14 @@ func applyCreate(tx *store.WriteTxn, c *Creation) (any, error) {
 			return nil, err
 		case check == nil:
 			return nil, failure.Newf(failure.Invalid, "Missing check '%s' registration", id)
-		case check.Status == api.Critical:
+		case check.Status == api.Critical && !s.updates(check):
 			return nil, failure.Newf(failure.Invalid, "Check '%s' is in critical state", id)
 		}
 	}
-	return nil, tx.Put(Table, &s)
+	if err := tx.Put(Table, &s); err != nil {
+		return nil, err
+	}
+	return nil, passChecks(tx, &s)
 }
 
 // CheckIDs yields the ids of all checks on which the session depends.
@@ -125,30 +131,35 @@ func (s *Session) CheckIDs(yield func(string) bool) {
 // applyInvalidate invalidates sessions. It has no result.
 func applyInvalidate(tx *store.WriteTxn, e *Invalidation) (any, error) {
 	for _, id := range e.IDs {
-		s, err := getSession(tx.Txn, id)
-		if err != nil {
-			return nil, err
-		}
-		if s == nil {
-			continue
-		}
-		if err := tx.Remove(Table, s); err != nil {
+		if err := invalidate(tx, id); err != nil {
 			return nil, err
 		}
 	}
 	return nil, nil
 }
 
+// invalidate invalidates a session if it still exists.
+func invalidate(tx *store.WriteTxn, id string) error {
+	s, err := getSession(tx.Txn, id)
+	if s == nil {
+		return err
+	}
+	return tx.Remove(Table, s)
+}
+
 // invalidateSessionsOfCheck invalidates the sessions that depend on a check.
 func invalidateSessionsOfCheck(tx *store.WriteTxn, c *catalog.Check) error {
-	return invalidateNodeSessions(tx, c.Node, func(s *Session) bool {
-		for id := range s.CheckIDs {
-			if id == c.CheckID {
-				return true
-			}
+	return invalidateNodeSessions(tx, c.Node, func(s *Session) bool { return s.dependsOn(c) })
+}
+
+// dependsOn reports whether the session depends on c, which must be on the session's node.
+func (s *Session) dependsOn(c *catalog.Check) bool {
+	for id := range s.CheckIDs {
+		if id == c.CheckID {
+			return true
 		}
-		return false
-	})
+	}
+	return false
 }
 
 // invalidateNodeSessions invalidates a node's sessions for which match returns true.
@@ -161,7 +172,7 @@ func invalidateNodeSessions(tx *store.WriteTxn, node string, match func(*Session
 		if !match(s) {
 			continue
 		}
-		if err := tx.Remove(Table, s); err != nil {
+		if err := invalidate(tx, s.ID); err != nil {
 			return err
 		}
 	}

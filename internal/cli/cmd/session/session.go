@@ -73,9 +73,12 @@ func newCreateCommand(f *cli.Factory) *cobra.Command {
 	var (
 		conn   *cli.Conn
 		change *cli.Change
-		s      struct{ Name, Node, TTL, LockDelay, Behavior string }
-		delay  time.Duration
-		ttl    time.Duration
+		s      struct {
+			Node                           string `json:",omitempty"`
+			Name, TTL, LockDelay, Behavior string
+		}
+		delay time.Duration
+		ttl   time.Duration
 	)
 	cmd := &cobra.Command{
 		Use:   "create [options]",
@@ -94,7 +97,7 @@ ctl kv put -acquire -session=$(ctl session create) deploy/lock me`,
 			if ok, err := change.Begin("create a session"); !ok || err != nil {
 				return err
 			}
-			if ttl > 0 {
+			if ttl != 0 {
 				s.TTL = ttl.String()
 			}
 			// The official client omits a lock-delay of 0, which would then become the default.

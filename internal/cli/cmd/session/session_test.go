@@ -21,7 +21,8 @@ var responses = map[string]clitest.Response{
 func TestCreateSendsDurationsAndPrintsOnlyTheID(t *testing.T) {
 	t.Parallel()
 	for flags, want := range map[string]string{
-		"":                          `"TTL":"","LockDelay":"15s","Behavior":"release"`,
+		"":                          `{"Name":"","TTL":"","LockDelay":"15s","Behavior":"release"}`,
+		"-ttl=-1s":                  `"TTL":"-1s"`,      // for the server to reject
 		"-lock-delay=0":             `"LockDelay":"0s"`, // if it were omitted, the default would apply
 		"-ttl=90s -behavior=delete": `"TTL":"1m30s","LockDelay":"15s","Behavior":"delete"`,
 	} {

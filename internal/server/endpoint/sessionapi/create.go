@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"slices"
 	"time"
@@ -34,6 +33,10 @@ type createSessionBody struct {
 	ServiceChecks []session.ServiceCheck
 	LockDelay     lockDelay
 	Behavior, TTL string
+
+	// These are ignored.
+	ID                       string
+	CreateIndex, ModifyIndex uint64
 }
 
 // optional is a JSON field that can be missing, which differs from null.
@@ -48,7 +51,8 @@ func (g *optional[T]) UnmarshalJSON(b []byte) error {
 	return json.Unmarshal(b, &g.value)
 }
 
-// lockDelay is a duration as text, a number of seconds below 1000, or a number of nanoseconds.
+// lockDelay is a duration as text or a number of nanoseconds. As in Consul, a duration below 1000 nanoseconds counts as
+// that many seconds, and a value of another type as zero.
 type lockDelay time.Duration
 
 // UnmarshalJSON implements json.Unmarshaler. Null does not change the value.
@@ -57,33 +61,36 @@ func (d *lockDelay) UnmarshalJSON(b []byte) error {
 	if err := json.Unmarshal(b, &v); err != nil {
 		return err
 	}
+	var delay time.Duration
+	var err error
 	switch v := v.(type) {
 	case string:
-		parsed, err := time.ParseDuration(v)
-		*d = lockDelay(parsed)
-		return err
+		delay, err = time.ParseDuration(v)
 	case float64:
-		*d = lockDelay(v)
-		if v < 1000 {
-			*d = lockDelay(v * float64(time.Second))
-		}
+		delay = time.Duration(v)
 	case nil:
-	default:
-		return errors.New("LockDelay must be a duration or a number")
+		return nil
 	}
-	return nil
+	if delay < 1000 {
+		delay *= time.Second
+	}
+	*d = lockDelay(delay)
+	return err
 }
 
 // parseCreateRequest returns the session that a request describes, without an ID.
 func (a *sessionAPI) parseCreateRequest(r *httpapi.Request) (*session.Session, error) {
-	c := createSessionBody{LockDelay: lockDelay(defaultLockDelay)}
+	c := createSessionBody{Node: r.Agent, LockDelay: lockDelay(defaultLockDelay)}
 	if len(r.Body) > 0 {
 		if err := r.DecodeBody(&c, true); err != nil {
 			return nil, err
 		}
 	}
+	if c.Node == "" {
+		return nil, failure.New(failure.Invalid, "Must provide Node")
+	}
 	s := &session.Session{
-		Name: c.Name, Node: cmp.Or(c.Node, r.Agent), LockDelay: time.Duration(c.LockDelay),
+		Name: c.Name, Node: c.Node, LockDelay: time.Duration(c.LockDelay),
 		Behavior: cmp.Or(c.Behavior, session.Release), TTL: c.TTL, ServiceChecks: c.ServiceChecks, NodeChecks: []string{api.SerfHealthCheckID},
 	}
 	switch {

@@ -64,8 +64,13 @@ func (a *sessionAPI) handleCreateSession(ctx context.Context, r *httpapi.Request
 	if err := a.authorizeCreate(ctx, r, s); err != nil {
 		return nil, err
 	}
-	s.ID, s.Time = uuid.NewString(), time.Now().Unix()
-	if _, err := a.Applier.Apply(ctx, session.TypeCreate, &session.Creation{Session: *s}); err != nil {
+	s.ID, s.Time, s.UpdatesChecks = uuid.NewString(), time.Now().Unix(), true
+	_, err = a.Applier.Apply(ctx, session.TypeCreate, &session.Creation{Session: *s})
+	if failure.Is(err, failure.Unsupported) { // during a rolling upgrade
+		s.UpdatesChecks = false
+		_, err = a.Applier.Apply(ctx, session.TypeCreate, &session.Creation{Session: *s})
+	}
+	if err != nil {
 		if failure.Is(err, failure.Invalid) {
 			err = failure.Newf(failure.Invalid, "apply failed: %w", err)
 		}
@@ -88,6 +93,9 @@ func (a *sessionAPI) handleDestroySession(ctx context.Context, r *httpapi.Reques
 }
 
 func (a *sessionAPI) handleRenewSession(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+	if err := r.ValidateReadOptions(); err != nil {
+		return nil, err
+	}
 	s, err := a.lookupWritableSession(ctx, r)
 	if err != nil {
 		return nil, err

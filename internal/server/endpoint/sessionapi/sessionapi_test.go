@@ -166,6 +166,9 @@ func TestStoredFields(t *testing.T) {
 		{`{"LockDelay":1000}`, `["serfHealth"] null 1000 ""`},
 		{`{"LockDelay":"2m"}`, `["serfHealth"] null 120000000000 ""`},
 		{`{"LockDelay":0}`, `["serfHealth"] null 0 ""`},
+		{`{"LockDelay":true}`, `["serfHealth"] null 0 ""`},
+		{`{"LockDelay":1.5}`, `["serfHealth"] null 1000000000 ""`},
+		{`{"LockDelay":"5ns"}`, `["serfHealth"] null 5000000000 ""`},
 		{`{"TTL":"10000ms"}`, `["serfHealth"] null 15000000000 "10000ms"`},
 		{`{"TTL":"0s"}`, `["serfHealth"] null 15000000000 "0s"`},
 		{`{"ID":"mine","unknown":1}`, `["serfHealth"] null 15000000000 ""`},
@@ -260,7 +263,8 @@ func TestRejectedRequests(t *testing.T) {
 		{`{"TTL":"x"}`, 500, `Session TTL 'x' invalid: time: invalid duration "x"`},
 		{`{"TTL":10}`, 400, "Request decode failed: json: cannot unmarshal number into Go struct field createSessionBody.TTL of type string"},
 		{`{"LockDelay":"x"}`, 400, `Request decode failed: time: invalid duration "x"`},
-		{`{"LockDelay":true}`, 400, "Request decode failed: LockDelay must be a duration or a number"},
+		{`{"Node":""}`, 500, "Must provide Node"},
+		{`{"ID":1}`, 400, "Request decode failed: json: cannot unmarshal number into Go struct field createSessionBody.ID of type string"},
 		{`{`, 400, "Request decode failed: unexpected EOF"},
 	} {
 		if status, respBody := s.do("PUT", "session/create", c.body); status != c.status || respBody != c.want {
@@ -272,6 +276,7 @@ func TestRejectedRequests(t *testing.T) {
 	s.expect("GET", "session/info/", 400, "Missing session")
 	s.expect("GET", "session/node/", 400, "Missing node name")
 	s.expect("PUT", "session/destroy/nope", 200, "true")
+	s.expect("PUT", "session/renew/nope?wait=x", 400, "Invalid wait time")
 	s.expect("PUT", "session/renew/nope", 404, "Session id 'nope' not found")
 }
 
