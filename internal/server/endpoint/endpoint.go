@@ -8,6 +8,7 @@ package endpoint
 
 import (
 	"context"
+	"encoding/json"
 	"log/slog"
 
 	"github.com/ctl-sh/ctl/internal/httpapi"
@@ -91,4 +92,12 @@ type Topics struct {
 // Guard is the type of Guard in a [stream.Row]: it determines who may see the row.
 type Guard interface {
 	Visible(auth authz.Authorizer) bool
+}
+
+// DatacenterFromBody returns the datacenter in the body of a write, or "" if there is none or the body is invalid,
+// which the handler reports.
+func DatacenterFromBody(r *httpapi.Request) string {
+	var body struct{ Datacenter string }
+	_ = json.Unmarshal(r.Body, &body)
+	return body.Datacenter
 }

@@ -100,8 +100,8 @@ func (a *catalogAPI) routes() []httpapi.Route {
 		httpapi.Route{Method: http.MethodGet, Pattern: "/v1/ctl/critical", Where: httpapi.Server, Handle: a.handleListCriticalChecks},
 		httpapi.Route{Method: http.MethodPut, Pattern: "/v1/ctl/catalog", Where: httpapi.Leader, Permissions: writes, Handle: a.handleApplyBatch},
 		httpapi.Route{Method: http.MethodPut, Pattern: "/v1/ctl/catalog/degrade", Where: httpapi.Leader, Permissions: writes, Handle: a.handleWorsenCheckStatus},
-		httpapi.Route{Method: http.MethodPut, Pattern: "/v1/catalog/register", Where: httpapi.Leader, DatacenterOf: datacenterFromBody, Permissions: writes, Handle: a.handleRegister},
-		httpapi.Route{Method: http.MethodPut, Pattern: "/v1/catalog/deregister", Where: httpapi.Leader, DatacenterOf: datacenterFromBody, Permissions: writes, Handle: a.handleDeregister},
+		httpapi.Route{Method: http.MethodPut, Pattern: "/v1/catalog/register", Where: httpapi.Leader, DatacenterOf: endpoint.DatacenterFromBody, Permissions: writes, Handle: a.handleRegister},
+		httpapi.Route{Method: http.MethodPut, Pattern: "/v1/catalog/deregister", Where: httpapi.Leader, DatacenterOf: endpoint.DatacenterFromBody, Permissions: writes, Handle: a.handleDeregister},
 	)
 }
 

@@ -110,14 +110,6 @@ func decodeWriteBody(r *httpapi.Request, out any) error {
 	return err
 }
 
-// datacenterFromBody returns the datacenter in the body of a write, or "" if there is none or the body is invalid,
-// which the handler reports.
-func datacenterFromBody(r *httpapi.Request) string {
-	var body struct{ Datacenter string }
-	_ = json.Unmarshal(r.Body, &body)
-	return body.Datacenter
-}
-
 // checkLocalDatacenter rejects a batched write that names another datacenter. A single write has already been forwarded
 // to its datacenter.
 func (a *catalogAPI) checkLocalDatacenter(datacenter string) error {
