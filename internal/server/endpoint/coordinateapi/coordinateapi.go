@@ -77,11 +77,11 @@ func (a *coordinateAPI) routes() []httpapi.Route {
 		{Method: http.MethodGet, Pattern: "/v1/coordinate/datacenters", Where: httpapi.Server, Handle: a.handleListWANCoordinates, Public: true, Unscoped: true},
 		{Method: http.MethodGet, Pattern: "/v1/coordinate/nodes", Where: httpapi.Server, Handle: a.handleListCoordinates, Unscoped: true},
 		{Method: http.MethodGet, Pattern: "/v1/coordinate/node/{node}", Where: httpapi.Server, Handle: a.handleGetNodeCoordinates, Unscoped: true},
-		{Method: http.MethodPut, Pattern: "/v1/coordinate/update", Where: httpapi.Leader, Handle: a.handleEnqueueCoordinate},
+		{Method: http.MethodPut, Pattern: "/v1/coordinate/update", Where: httpapi.Leader, DatacenterOf: endpoint.DatacenterFromBody, Handle: a.handleEnqueueCoordinate},
 	}
 	if a.Disabled {
 		for i := range routes {
-			routes[i].Where, routes[i].Handle = httpapi.Local, handleDisabled
+			routes[i].Where, routes[i].DatacenterOf, routes[i].Handle = httpapi.Local, nil, handleDisabled
 		}
 	}
 	return routes
@@ -105,9 +105,6 @@ func (a *coordinateAPI) handleListCoordinates(ctx context.Context, r *httpapi.Re
 
 func (a *coordinateAPI) handleGetNodeCoordinates(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
 	name := r.PathValue("node")
-	if name == "" {
-		return nil, failure.New(failure.BadRequest, failure.TextMissingNode)
-	}
 	if err := authz.Require(ctx, a.Authz, r.Options.Token, authz.Node, name, authz.Read); err != nil {
 		return nil, err
 	}
@@ -150,7 +147,7 @@ func (a *coordinateAPI) serveCoordinates(ctx context.Context, r *httpapi.Request
 // updateBody is the body of an update. Coord is a pointer, to distinguish a missing one from one
 // without fields.
 type updateBody struct {
-	Datacenter string // the query parameter is used instead; accepted as in Consul
+	Datacenter string // the request has been forwarded there
 	Node       string
 	Segment    string
 	Partition  string
@@ -178,8 +175,6 @@ func parseUpdate(r *httpapi.Request) (*coordinate.Entry, error) {
 		return nil, err
 	}
 	switch {
-	case body.Node == "":
-		return nil, failure.New(failure.BadRequest, failure.TextMissingNode)
 	case len(body.Node)+len(body.Segment) > maxKeyBytes:
 		return nil, failure.Newf(failure.BadRequest, "Combined length of Node and Segment exceeds %d bytes", maxKeyBytes)
 	case len(body.Coord) == 0 || string(body.Coord) == "null":

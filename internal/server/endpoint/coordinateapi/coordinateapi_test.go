@@ -162,7 +162,7 @@ func TestUpdatesAreReadBack(t *testing.T) {
 			{"one without", "/v1/coordinate/node/n3", 404, "11", ""},
 			{"one in another segment", "/v1/coordinate/node/n2?segment=x", 404, "11", ""},
 			{"an unknown one", "/v1/coordinate/node/nobody", 404, "11", ""},
-			{"none", "/v1/coordinate/node/", 400, "", "Missing node name"},
+			{"none", "/v1/coordinate/node/", 404, "11", ""},
 			{"datacenters", "/v1/coordinate/datacenters", 200, "", "[]"},
 		} {
 			w := s.doRequest("GET", c.target, "")
@@ -188,7 +188,6 @@ func TestBadUpdatesAreRejected(t *testing.T) {
 			{``, 400, "Request decode failed: EOF"},
 			{`{"Node":"n1"}`, 400, "Missing coordinate for node n1: specify Coord with Vec, Error, Adjustment and Height"},
 			{`{"Node":"n1","Coord":null}`, 400, "Missing coordinate for node n1: specify Coord with Vec, Error, Adjustment and Height"},
-			{updateJSON("", 1), 400, "Missing node name"},
 			{`{"Node":"n1","Coord":{"Vec":[1,2,3]}}`, 500, "node n1: invalid coordinate: Vec has 3 dimensions, expected 8"},
 			{`{"Node":"n1","Coord":{"Vec":[1e999,0,0,0,0,0,0,0]}}`, 400, "Request decode failed: json: cannot unmarshal number 1e999"},
 			{`{"Node":"n1","Coord":{"Vec":[0,0,0,0,0,0,0,0],"Depth":1}}`, 400, `Request decode failed: json: unknown field "Depth"`},
