@@ -80,7 +80,7 @@ func (e Errors) Error() string {
 // IsReadOnly reports whether the operation only reads.
 func (o *Op) IsReadOnly() bool {
 	switch o.Verb {
-	case Get, GetOrEmpty, GetTree, CheckIndex, CheckSession:
+	case Get, GetOrEmpty, GetTree, CheckIndex, CheckSession, CheckNotExists:
 		return true
 	default:
 		return o.On == Nothing
@@ -258,7 +258,11 @@ func (o *Op) applyKVRead(tx *store.Txn) ([]Result, error) {
 	found := []Result{{Key: e, Value: o.Verb == Get || o.Verb == GetOrEmpty}}
 	switch {
 	case o.Verb == GetOrEmpty && e == nil:
-		found[0].Key = &kv.Entry{Key: o.Key}
+		found[0].Key = &kv.Entry{Key: o.Key, Flags: o.Flags, Session: o.Session} // as in Consul
+	case o.Verb == CheckNotExists && e != nil:
+		return nil, invalidf("key %q exists", o.Key)
+	case o.Verb == CheckNotExists:
+		return nil, nil
 	case o.Verb == CheckIndex && e == nil:
 		return nil, invalidf("failed to check index, key %q doesn't exist", o.Key)
 	case o.Verb == CheckIndex && e.ModifyIndex != o.Index:
@@ -278,7 +282,7 @@ func (o *Op) applyWrite(tx *store.WriteTxn, now int64) ([]Result, error) {
 		return nil, err
 	}
 	if o.On == Key {
-		if err := o.applyKVWrite(tx, now); err != nil || o.Verb == CheckNotExists || strings.HasPrefix(string(o.Verb), string(Delete)) {
+		if err := o.applyKVWrite(tx, now); err != nil || strings.HasPrefix(string(o.Verb), string(Delete)) {
 			return nil, err
 		}
 		e, _, err := kv.Get(nil, tx.Txn, o.Key)
@@ -309,12 +313,6 @@ func (o *Op) applyKVWrite(tx *store.WriteTxn, now int64) error {
 		result, err := kv.Unlock(tx, o.Session, o.Key, o.Value, o.Flags, now)
 		if result != kv.LockOK {
 			err = invalidf("failed to unlock key %q, lock isn't held, or is held by another session", o.Key)
-		}
-		return err
-	case CheckNotExists:
-		e, _, err := kv.Get(nil, tx.Txn, o.Key)
-		if e != nil {
-			err = invalidf("key %q exists", o.Key)
 		}
 		return err
 	default:

@@ -2,6 +2,7 @@ package txnapi
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/json"
 	"fmt"
 
@@ -143,6 +144,14 @@ func (a *txnAPI) parseTxnRequest(r *httpapi.Request) ([]*txn.Op, error) {
 	return ops, nil
 }
 
+// objectOrEmpty returns raw, or an empty object if the member was missing.
+func objectOrEmpty(raw json.RawMessage) json.RawMessage {
+	if len(raw) == 0 {
+		return json.RawMessage("{}")
+	}
+	return raw
+}
+
 func (a *txnAPI) convertOperation(j *operation) (*txn.Op, error) {
 	o := &txn.Op{}
 	if !j.setObjectAndVerb(o) {
@@ -159,18 +168,18 @@ func (a *txnAPI) convertOperation(j *operation) (*txn.Op, error) {
 			o.Value = j.KV.Value
 		}
 	case txn.Node:
-		if o.Node, err = catalogapi.ParseNode(j.Node.Node); err == nil {
-			o.Index, o.Node.Datacenter = o.Node.ModifyIndex, a.Datacenter
+		if o.Node, err = catalogapi.ParseNode(objectOrEmpty(j.Node.Node)); err == nil {
+			o.Index, o.Node.Datacenter = o.Node.ModifyIndex, cmp.Or(o.Node.Datacenter, a.Datacenter)
 			if o.IsDelete() && o.Node.Node != "" && catalogapi.ValidNodeID(o.Node.ID) {
 				o.Node.ID = "" // as in Consul, the name selects the node to delete
 			}
 		}
 	case txn.Service:
-		if o.Service, err = catalogapi.ParseService(j.Service.Service); err == nil {
+		if o.Service, err = catalogapi.ParseService(objectOrEmpty(j.Service.Service)); err == nil {
 			o.Index, o.Node = o.Service.ModifyIndex, &catalog.Node{Node: j.Service.Node}
 		}
 	case txn.Check:
-		if o.Check, err = catalogapi.ParseCheck(j.Check.Check); err == nil {
+		if o.Check, err = catalogapi.ParseCheck(objectOrEmpty(j.Check.Check)); err == nil {
 			o.Index = o.Check.ModifyIndex
 		}
 	default:

@@ -94,7 +94,7 @@ func (a *txnAPI) handleApplyTxn(ctx context.Context, r *httpapi.Request) (*httpa
 	}
 	a.notifyAgentsOfRemovals(ops)
 	all, _ := results.([]txn.Result)
-	shown, _ := convertReadableResults(r, auth, all)
+	shown, _ := convertReadableResults(auth, all)
 	return &httpapi.Response{Body: txnResponse{Results: shown}}, nil
 }
 
@@ -154,6 +154,9 @@ func (a *txnAPI) fillLeaderOnlyFields(ctx context.Context, ops []*txn.Op) error 
 }
 
 func (a *txnAPI) serveReadOnlyTxn(ctx context.Context, r *httpapi.Request, auth authz.Authorizer, ops []*txn.Op) (*httpapi.Response, error) {
+	if err := r.ValidateReadOptions(); err != nil {
+		return nil, err
+	}
 	var found []txn.Result
 	var failed txn.Errors
 	var p *authorizedTxn
@@ -180,7 +183,7 @@ func (a *txnAPI) serveReadOnlyTxn(ctx context.Context, r *httpapi.Request, auth 
 	if len(failed) > 0 {
 		resp.Status = http.StatusConflict
 	} else {
-		body.Results, body.ResultsFilteredByACLs = convertReadableResults(r, auth, found)
+		body.Results, body.ResultsFilteredByACLs = convertReadableResults(auth, found)
 		body.ResultsFilteredByACLs = body.ResultsFilteredByACLs || p.filtered
 	}
 	resp.Body = body
@@ -188,11 +191,11 @@ func (a *txnAPI) serveReadOnlyTxn(ctx context.Context, r *httpapi.Request, auth 
 }
 
 // convertReadableResults converts the results that the token is allowed to read. filtered is true if there are others.
-func convertReadableResults(r *httpapi.Request, auth authz.Authorizer, results []txn.Result) (shown []opResult, filtered bool) {
+func convertReadableResults(auth authz.Authorizer, results []txn.Result) (shown []opResult, filtered bool) {
 	shown = make([]opResult, 0, len(results)) // an empty list is [], not null
 	for i := range results {
 		x := &results[i]
-		if !r.Visible(canReadResult(auth, x)) {
+		if !canReadResult(auth, x) {
 			filtered = true
 			continue
 		}

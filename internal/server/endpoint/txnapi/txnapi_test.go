@@ -138,8 +138,9 @@ func TestResponsesMatchConsul(t *testing.T) {
 		{`[{"KV":{"Verb":"check-session","Key":"t/no","Session":"A"}}]`, 409, `failed to check session, key "t/no" doesn't exist`},
 		{`[{"KV":{"Verb":"check-index","Key":"t/a","Index":1}}]`, 409, `failed index check for key "t/a", current modify index 4 != 1`},
 		{`[{"KV":{"Verb":"check-index","Key":"t/no","Index":1}}]`, 409, `failed to check index, key "t/no" doesn't exist`},
-		{`[{"KV":{"Verb":"check-not-exists","Key":"t/a"}}]`, 409, `key "t/a" exists`},
-		{`[{"KV":{"Verb":"check-not-exists","Key":"t/no"}}]`, 200, `{"Results":[],"Errors":null}`},
+		{`[{"KV":{"Verb":"check-not-exists","Key":"t/a"}},{"KV":{"Verb":"delete","Key":"t/no"}}]`, 409, `key "t/a" exists`},
+		{`[{"KV":{"Verb":"check-not-exists","Key":"t/no"}},{"KV":{"Verb":"delete","Key":"t/no"}}]`, 200, `{"Results":[],"Errors":null}`},
+		{`[{"Service":{}}]`, 409, `unknown Service verb ""`},
 		{`[{"KV":{"Verb":"delete-cas","Key":"t/a","Index":1}}]`, 409, `failed to delete key "t/a", index is stale`},
 		{`[{"KV":{"Verb":"delete-cas","Key":"t/no","Index":1}}]`, 200, `{"Results":[],"Errors":null}`},
 		{`[{"KV":{"Verb":"delete","Key":"t/no"}}]`, 200, `{"Results":[],"Errors":null}`},
@@ -289,7 +290,7 @@ func TestTransactionRouting(t *testing.T) {
 		`[{"KV":{"Verb":"get","Key":"a"}}]`:                                 httpapi.Server,
 		`[{"KV":{"Verb":"get","Key":"a"}},{"KV":{"Verb":"set","Key":"a"}}]`: httpapi.Leader,
 		`[{"Node":{"Verb":"get","Node":{"Node":"s1"}}}]`:                    httpapi.Server,
-		`[{"KV":{"Verb":"check-not-exists","Key":"a"}}]`:                    httpapi.Leader,
+		`[{"KV":{"Verb":"check-not-exists","Key":"a"}}]`:                    httpapi.Server,
 	} {
 		w := httptest.NewRecorder()
 		s.mux.ServeHTTP(w, httptest.NewRequest("PUT", "/v1/txn?stale", strings.NewReader(body)))
