@@ -2,5 +2,10 @@ package differential
 
 // areas maps the names for -area to the generators.
 var areas = map[string]func(*generator){
-	"kv": generateKV,
+	"coordinate": generateCoordinates,
+	"event":      generateEvents,
+	"http":       generateHTTP,
+	"kv":         generateKV,
+	"session":    generateSessions,
+	"txn":        generateTransactions,
 }

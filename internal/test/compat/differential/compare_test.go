@@ -73,7 +73,7 @@ func (c *comparer) compare(r *request, consul, ctl response) []difference {
 		c.compareValues("", a, b)
 	case consul.status >= 400:
 		want, got := c.normalizeText(consulSide, consul.body), c.normalizeText(ctlSide, ctl.body)
-		if !strings.Contains(strings.ToLower(got), strings.ToLower(firstClause(want))) {
+		if !errorsMatch(want, got) {
 			c.report(fieldError, want, got)
 		}
 	default:
@@ -82,14 +82,14 @@ func (c *comparer) compare(r *request, consul, ctl response) []difference {
 	return c.differences
 }
 
-// firstClause returns the part of an error that clients can match on: the text before the first colon, semicolon or
-// line break, without the prefixes that show how the error traveled between Consul's agents.
-func firstClause(text string) string {
-	text = strings.ReplaceAll(text, "rpc error making call: ", "")
-	if i := strings.IndexAny(text, ":;\n"); i >= 0 {
-		text = text[:i]
+// errorsMatch reports whether ctl's error has the part of Consul's that clients can match on: the text before the first
+// colon, semicolon or line break, without the prefixes that show how the error traveled between Consul's agents.
+func errorsMatch(consul, ctl string) bool {
+	consul = strings.ReplaceAll(consul, "rpc error making call: ", "")
+	if i := strings.IndexAny(consul, ":;\n"); i >= 0 {
+		consul = consul[:i]
 	}
-	return strings.TrimRight(text, ". ")
+	return strings.Contains(strings.ToLower(ctl), strings.ToLower(strings.TrimRight(consul, ". ")))
 }
 
 func (c *comparer) report(field, consul, ctl string) {
@@ -149,6 +149,9 @@ func (c *comparer) compareValues(path string, a, b any) {
 	case string:
 		if b, ok := b.(string); ok {
 			c.pairIDs(a, b)
+			if path == "Errors[].What" && errorsMatch(c.normalizeText(consulSide, a), c.normalizeText(ctlSide, b)) {
+				return
+			}
 		}
 	}
 	if a, b := c.format(consulSide, path, a), c.format(ctlSide, path, b); a != b {

@@ -20,6 +20,7 @@ type engine struct {
 	compared int
 	statuses map[string]map[int]int // counts by route and Consul's status
 	findings map[string]*finding    // by signature
+	timeouts int                    // of request.eventually
 }
 
 // finding is a group of differences with the same signature.
@@ -92,6 +93,11 @@ var particulars = regexp.MustCompile(`\\?"[^"]*"|'[^']*'|<\w+>|[\w-]*\d[\w-]*`)
 // signature is the same for differences that probably have the same cause.
 func signature(r *request, d difference) string {
 	outline := func(value string) string {
+		if _, what, ok := strings.Cut(value, `"What":"`); ok {
+			value = what
+		} else if strings.HasPrefix(value, `"`) && strings.Contains(value, " ") {
+			value = value[1:] // a message
+		}
 		switch {
 		case value == "" || value == `""` || value == "[]" || value == "{}":
 			return value
@@ -118,7 +124,12 @@ func (e *engine) run(requests []*request) []step {
 	comparer := newComparer()
 	for i, r := range requests {
 		s := e.runStep(requests[:i+1], values, comparer)
-		for delay := time.Millisecond; r.retries && len(s.unlisted) > 0 && delay < 2*time.Second; delay *= 2 {
+		for delay := time.Millisecond; r.retries && len(s.unlisted) > 0; delay *= 2 {
+			// After a timeout the test has failed anyway, so each one halves the next.
+			if delay > max(4*time.Second>>e.timeouts, 16*time.Millisecond) {
+				e.timeouts++
+				break
+			}
 			<-time.After(delay)
 			s = e.runStep(requests[:i+1], values, comparer)
 		}

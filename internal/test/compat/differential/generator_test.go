@@ -146,10 +146,11 @@ func generateSequence(random *rand.Rand, generators []func(*generator)) []*reque
 	return g.requests
 }
 
-// add appends a request with a random token and agent. route is a format string for args, "METHOD /path". body is nil,
-// a string that is sent as is, or a value to encode as JSON.
+// add appends a request with a random token and agent. route is a format string for args, "METHOD /path", and can end
+// in a label, " (label)". body is nil, a string that is sent as is, or a value to encode as JSON.
 func (g *generator) add(route string, body any, args ...any) *request {
 	r := &request{route: strings.ReplaceAll(route, "%s", "*"), token: g.token(), agent: g.pick(serverName, clientName)}
+	route, _, _ = strings.Cut(route, " (")
 	r.method, r.path, _ = strings.Cut(fmt.Sprintf(route, args...), " ")
 	switch body := body.(type) {
 	case nil:

@@ -46,6 +46,9 @@ func (e *engine) shrink(f *finding, budget int) (reproduced bool) {
 			}
 		}
 	}
+	for i := len(f.requests) - 2; i >= 0; i-- { // simpler requests may depend on fewer others
+		try(slices.Delete(slices.Clone(f.requests), i, i+1))
+	}
 	return true
 }
 
