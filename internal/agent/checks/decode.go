@@ -14,10 +14,10 @@ import (
 
 // Decode decodes a JSON object into the struct to which v points. It ignores case and underscores in keys, because the
 // HTTP API uses CamelCase and configuration files snake_case. An unknown key is an error with the message of
-// encoding/json. A field that is given in both spellings is also an error, because one of the values would be lost.
+// encoding/json. If a field is given in both spellings, the one without underscores is used unless its value is empty.
 func Decode(data []byte, v any) error {
 	// Decoders are nested, so a second attempt after an error would double the work at each level.
-	if bytes.ContainsRune(data, '_') {
+	if bytes.ContainsRune(data, '_') && bytes.HasPrefix(bytes.TrimSpace(data), []byte("{")) {
 		var err error
 		if data, err = normalizeJSONKeys(data, cachedFieldNames(reflect.TypeOf(v).Elem())); err != nil {
 			return err
@@ -28,27 +28,47 @@ func Decode(data []byte, v any) error {
 	return d.Decode(v)
 }
 
-// normalizeJSONKeys returns a JSON object with its keys replaced by the struct's field names.
+// emptyValues are the JSON values that a field's other spelling overrides.
+var emptyValues = []string{"", "null", "false", "0", `""`, `"0s"`, "[]", "{}"}
+
+// normalizeJSONKeys returns a JSON object with its keys replaced by the struct's field names, each of them once.
 func normalizeJSONKeys(data []byte, fields map[string]string) ([]byte, error) {
-	var members map[string]json.RawMessage
-	if err := json.Unmarshal(data, &members); err != nil {
+	d := json.NewDecoder(bytes.NewReader(data))
+	if _, err := d.Token(); err != nil {
 		return nil, err
 	}
-	renamed := make([]byte, 0, len(data))
-	renamed = append(renamed, '{')
-	var seen []string
-	for _, name := range slices.Sorted(maps.Keys(members)) {
+	camel, snake := map[string]json.RawMessage{}, map[string]json.RawMessage{}
+	for d.More() {
+		key, err := d.Token()
+		if err != nil {
+			return nil, err
+		}
+		name, _ := key.(string)
 		field, ok := fields[foldFieldName(name)]
-		switch {
-		case !ok:
+		if !ok {
 			return nil, fmt.Errorf("json: unknown field %q", name)
-		case slices.Contains(seen, field):
-			return nil, fmt.Errorf("json: field %q is set twice with different spellings", field)
-		case len(seen) > 0:
+		}
+		var value json.RawMessage
+		if err := d.Decode(&value); err != nil {
+			return nil, err
+		}
+		if strings.Contains(name, "_") {
+			snake[field] = value
+		} else {
+			camel[field] = value
+		}
+	}
+	for field, value := range snake {
+		if slices.Contains(emptyValues, string(camel[field])) {
+			camel[field] = value
+		}
+	}
+	renamed := append(make([]byte, 0, len(data)), '{')
+	for n, field := range slices.Sorted(maps.Keys(camel)) {
+		if n > 0 {
 			renamed = append(renamed, ',')
 		}
-		seen = append(seen, field)
-		renamed = append(append(strconv.AppendQuote(renamed, field), ':'), members[name]...)
+		renamed = append(append(strconv.AppendQuote(renamed, field), ':'), camel[field]...)
 	}
 	return append(renamed, '}'), nil
 }

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"encoding/json"
 	"errors"
-	"fmt"
 	"net"
 	"net/url"
 	"reflect"
@@ -22,22 +21,16 @@ func ValidStatus(s string) bool { return s == api.Passing || s == api.Warning ||
 // Duration is a time.Duration whose JSON is a string such as "10s" or a number of nanoseconds.
 type Duration time.Duration
 
-// UnmarshalJSON implements json.Unmarshaler.
+// UnmarshalJSON implements json.Unmarshaler. Like Consul, it ignores values that are neither strings nor numbers.
 func (d *Duration) UnmarshalJSON(b []byte) error {
-	if len(b) > 0 && b[0] != '"' {
-		var n int64
-		if err := json.Unmarshal(b, &n); err != nil {
-			return err
-		}
-		*d = Duration(n)
-		return nil
+	var v any
+	err := json.Unmarshal(b, &v)
+	switch v := v.(type) {
+	case float64:
+		*d = Duration(v)
+	case string:
+		*(*time.Duration)(d), err = time.ParseDuration(v)
 	}
-	var s string
-	if err := json.Unmarshal(b, &s); err != nil || s == "" {
-		return err
-	}
-	v, err := time.ParseDuration(s)
-	*d = Duration(v)
 	return err
 }
 
@@ -101,8 +94,10 @@ func (d *Definition) UnmarshalJSON(b []byte) error {
 	return nil
 }
 
-// IsZero reports whether no field is set.
-func (d *Definition) IsZero() bool { return reflect.DeepEqual(d, &Definition{}) }
+// IsZero reports whether no field is set that has an effect in a service's check.
+func (d *Definition) IsZero() bool {
+	return reflect.DeepEqual(d, &Definition{ServiceID: d.ServiceID, H2PingUseTLS: d.H2PingUseTLS})
+}
 
 // EffectiveID returns ID or, if that is empty, CheckID.
 func (d *Definition) EffectiveID() string {
@@ -129,14 +124,14 @@ const (
 	Alias     Kind = "alias"
 )
 
-// requestedKinds returns every kind that the definition requests.
-func (d *Definition) requestedKinds() []Kind {
+// Kinds returns every kind that the definition requests. Only the first one runs.
+func (d *Definition) Kinds() []Kind {
 	var list []Kind
 	for _, k := range []struct {
 		kind Kind
 		set  bool
 	}{
-		{TTL, d.TTL != 0},
+		{TTL, d.TTL > 0},
 		{HTTP, d.HTTP != ""},
 		{TCP, d.TCP != ""},
 		{UDP, d.UDP != ""},
@@ -156,10 +151,19 @@ func (d *Definition) requestedKinds() []Kind {
 
 // Kind returns the kind of the check, or "" for a definition that Validate rejects.
 func (d *Definition) Kind() Kind {
-	if k := d.requestedKinds(); len(k) > 0 {
+	if k := d.Kinds(); len(k) > 0 {
 		return k[0]
 	}
 	return ""
+}
+
+// ReportedKind returns the check's Type in responses. It differs from Kind only for a gRPC check with a second kind:
+// Consul runs the other one, but reports gRPC.
+func (d *Definition) ReportedKind() Kind {
+	if d.GRPC != "" {
+		return GRPC
+	}
+	return d.Kind()
 }
 
 // IsExposable reports whether a proxy can expose the check on a dedicated port. Proxies forward plain HTTP, so a check
@@ -221,39 +225,29 @@ func (d *Definition) WithProxyAddress(address string) *Definition {
 // RunsScript reports whether the check runs a command, on the host or in a container.
 func (d *Definition) RunsScript() bool { return len(d.ScriptArgs) > 0 }
 
-// Validate returns the definition's first error. The messages are those that clients expect, except for definitions
-// with several kinds. Validate rejects these, because only one of the kinds would run.
+// Validate returns the definition's first error. The messages and their order are those that clients expect. Negative
+// durations and thresholds are the same as 0.
 func (d *Definition) Validate() error {
-	kinds := d.requestedKinds()
+	kinds := d.Kinds()
 	probe := slices.ContainsFunc(kinds, func(k Kind) bool { return k != TTL && k != Alias })
 	alias := slices.Contains(kinds, Alias)
 	switch {
-	case alias && !probe && d.TTL != 0:
-		return errors.New("TTL must be not be set for Alias checks") // Consul's text
-	case d.Interval != 0 && d.TTL != 0:
+	case d.Interval > 0 && d.TTL > 0:
 		return errors.New("Interval and TTL cannot both be specified") //nolint:staticcheck // Consul's text
 	case probe && d.Interval <= 0:
 		return errors.New("Interval must be > 0 for Script, HTTP, H2PING, TCP, UDP or OSService checks") //nolint:staticcheck // Consul's text
-	case !probe && !alias && d.TTL <= 0:
+	case probe && alias:
+		return errors.New("Interval cannot be set for Alias checks") //nolint:staticcheck // Consul's text
+	case alias && d.TTL > 0:
+		return errors.New("TTL must be not be set for Alias checks") // Consul's text
+	case len(kinds) == 0:
 		return errors.New("TTL must be > 0 for TTL checks") // Consul's text
-	case len(kinds) > 1:
-		return fmt.Errorf("a check must have exactly one type, but this one specifies %s", joinKinds(kinds))
 	case d.OutputMaxSize < 0:
 		return errors.New("MaxOutputMaxSize must be positive") // Consul's text
 	case d.FailuresBeforeWarning > d.FailuresBeforeCritical:
 		return errors.New("FailuresBeforeWarning can't be higher than FailuresBeforeCritical") // Consul's text
-	case d.Timeout < 0, d.DeregisterCriticalServiceAfter < 0, d.SuccessBeforePassing < 0, d.FailuresBeforeWarning < 0:
-		return errors.New("durations and success or failure thresholds must not be negative")
 	}
 	return nil
-}
-
-func joinKinds(kinds []Kind) string {
-	texts := make([]string, len(kinds))
-	for i, k := range kinds {
-		texts[i] = string(k)
-	}
-	return strings.Join(texts, " and ")
 }
 
 // minInterval limits how often a check runs.

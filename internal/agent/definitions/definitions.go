@@ -8,15 +8,14 @@ package definitions
 
 import (
 	"cmp"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"net/netip"
 	"slices"
+	"strings"
 
 	"github.com/ctl-sh/ctl/internal/agent/checks"
 	"github.com/ctl-sh/ctl/internal/agent/local"
-	"github.com/ctl-sh/ctl/internal/api"
 	"github.com/ctl-sh/ctl/internal/config"
 	"github.com/ctl-sh/ctl/internal/config/schema"
 )
@@ -88,7 +87,12 @@ func (r *parser) addWarning(at config.Origin, key, text string, args ...any) {
 func (r *parser) parseServices(list []schema.Definition) []locatedService {
 	var services []locatedService
 	for _, from := range list {
-		def, err := local.ParseService([]byte(from.JSON))
+		body, warnings, err := ServiceRequest(from)
+		r.definitions.Warnings = append(r.definitions.Warnings, warnings...)
+		var def *local.ServiceDefinition
+		if err == nil {
+			def, err = local.ParseService(body)
+		}
 		if err != nil {
 			r.addProblem(from.At, keyService, err.Error())
 			continue
@@ -99,12 +103,7 @@ func (r *parser) parseServices(list []schema.Definition) []locatedService {
 			}
 			r.dropUnboundUpstreams(from.At, def.Connect.SidecarService)
 		}
-		def.Weights = weightsWithDefaults(def.Weights, from.JSON)
-		if !local.IsKnownKind(def.Kind) {
-			r.addWarning(from.At, keyService, "unknown kind %q; treating it as a regular service", def.Kind)
-			def.Kind = ""
-		}
-		if ip, err := netip.ParseAddr(def.Address); err == nil && ip.IsUnspecified() {
+		if ip, err := netip.ParseAddr(strings.Trim(def.Address, "[]")); err == nil && ip.IsUnspecified() {
 			r.addWarning(from.At, keyService, "address %s is not routable; using the agent's address instead", def.Address)
 			def.Address = ""
 		}
@@ -120,15 +119,6 @@ func (r *parser) parseServices(list []schema.Definition) []locatedService {
 		services = append(services, locatedService{from.At, def})
 	}
 	return services
-}
-
-// weightsWithDefaults returns the weights of a service definition. Unlike in the HTTP API, an omitted weight is 1.
-func weightsWithDefaults(parsed *api.Weights, definition string) *api.Weights {
-	d := struct{ Weights api.Weights }{api.Weights{Passing: 1, Warning: 1}}
-	if parsed == nil || json.Unmarshal([]byte(definition), &d) != nil {
-		return parsed
-	}
-	return &d.Weights
 }
 
 // dropUnboundUpstreams removes a sidecar's upstreams that have no local port or socket.
@@ -221,38 +211,17 @@ func (r *parser) dedupeChecks(services []locatedService, standalone []locatedChe
 	return slices.DeleteFunc(standalone, func(c locatedCheck) bool { return overridden(keyCheck, c.ID, place{c.at, 0}) })
 }
 
-// repairCheck replaces the values that the HTTP API rejects, but with which Consul's agent starts.
+// repairCheck warns about the settings of a check that have no effect, and removes an invalid status.
 func (r *parser) repairCheck(at config.Origin, key string, d *checks.Definition) {
-	r.keepFirstCheckType(at, key, d)
+	if kinds := d.Kinds(); len(kinds) > 1 {
+		r.addWarning(at, key, "a check can have only one type; using %s and ignoring %s", kinds[0], kinds[1])
+	}
+	if d.Kind() == checks.Alias && d.Interval != 0 {
+		r.addWarning(at, key, "interval is ignored for alias checks, which update immediately")
+	}
 	if d.Status != "" && !checks.ValidStatus(d.Status) {
 		r.addWarning(at, key, "unknown status %q; the check starts as critical", d.Status)
 		d.Status = ""
-	}
-	d.SuccessBeforePassing = max(d.SuccessBeforePassing, 0)
-}
-
-// keepFirstCheckType removes all types of a check except the first.
-func (r *parser) keepFirstCheckType(at config.Origin, key string, d *checks.Definition) {
-	kind := d.Kind()
-	for _, other := range []struct {
-		kind  checks.Kind
-		field *string
-	}{
-		{checks.HTTP, &d.HTTP}, {checks.TCP, &d.TCP}, {checks.UDP, &d.UDP}, {checks.GRPC, &d.GRPC},
-		{checks.OSService, &d.OSService}, {checks.H2Ping, &d.H2PING}, {checks.Alias, &d.AliasNode}, {checks.Alias, &d.AliasService},
-	} {
-		if other.kind != kind && *other.field != "" {
-			r.addWarning(at, key, "a check can have only one type; using %s and ignoring %s", kind, other.kind)
-			*other.field = ""
-		}
-	}
-	if len(d.ScriptArgs) > 0 && kind != checks.Script && kind != checks.Docker {
-		r.addWarning(at, key, "a check can have only one type; using %s and ignoring the script", kind)
-		d.ScriptArgs = nil
-	}
-	if kind == checks.Alias && d.Interval != 0 {
-		r.addWarning(at, key, "interval is ignored for alias checks, which update immediately")
-		d.Interval = 0
 	}
 }
 
@@ -261,7 +230,7 @@ func (r *parser) validateAndAddService(s locatedService) {
 		r.addProblem(s.at, keyService, errScriptsDisabled)
 		return
 	}
-	err := cmp.Or(s.Validate(), s.RestrictedSettings().Unenforced)
+	err := cmp.Or(s.ValidateFromFile(), s.RestrictedSettings().Unenforced)
 	if violations, ok := errors.AsType[local.Violations](err); ok {
 		for _, rule := range violations {
 			r.addProblem(s.at, keyService, "Validation failed: "+rule)
@@ -271,6 +240,9 @@ func (r *parser) validateAndAddService(s locatedService) {
 	if err != nil {
 		r.addProblem(s.at, keyService, err.Error())
 		return
+	}
+	for _, rule := range s.SidecarViolations() {
+		r.addWarning(s.at, keyService, "invalid sidecar_service: %s", rule)
 	}
 	r.definitions.Services = append(r.definitions.Services, s.ServiceDefinition)
 }
@@ -289,7 +261,9 @@ func (r *parser) validateAndAddCheck(c locatedCheck) {
 
 func (r *parser) recordOrphanChecks(standalone []locatedCheck) {
 	for _, c := range standalone {
-		known := slices.ContainsFunc(r.definitions.Services, func(s *local.ServiceDefinition) bool { return s.ID == c.ServiceID })
+		known := slices.ContainsFunc(r.definitions.Services, func(s *local.ServiceDefinition) bool {
+			return slices.Contains(s.ServiceIDs(), c.ServiceID)
+		})
 		if c.ServiceID != "" && !known {
 			r.definitions.Orphans = append(r.definitions.Orphans, config.Problem{
 				Where: c.at, Key: keyCheck, What: fmt.Sprintf("service %q is not defined in any configuration file", c.ServiceID), Do: "define the service, or fix service_id",

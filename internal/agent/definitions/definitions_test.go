@@ -42,10 +42,11 @@ func TestProblemsIncludePosition(t *testing.T) {
 		{"a check without a kind", `{"check": {"name": "x"}}`, []string{"b.json:1:11: check: Invalid check: TTL must be > 0"}},
 		{"a check that runs a program", `{"check": {"name": "x", "args": ["a"], "interval": "1s"}}`, []string{"b.json:1:11: check: Scripts are disabled"}},
 		{"a sidecar with an id", `{"service": {"name": "x", "connect": {"sidecar_service": {"id": "y"}}}}`, []string{"b.json:1:13: service: Validation failed: A SidecarService cannot specify an ID"}},
-		{"several rules for a sidecar", `{"service": {"name": "x", "connect": {"sidecar_service": {"port": -1, "proxy": {"upstreams": [{"local_bind_port": 1}]}}}}}`,
-			[]string{"b.json:1:13: service: Validation failed: Port -1", "b.json:1:13: service: Validation failed: upstream destination name cannot be empty"}},
-		{"several", `{"services": [{"id": "x"}, {"name": "y", "port": -1}], "check": {"ttl": "1s"}}`,
-			[]string{"b.json:1:15: service: Missing service name", "b.json:1:28: service: Validation failed: Port -1", "b.json:1:65: check: Missing check name"}},
+		{"several rules for a gateway", `{"service": {"name": "x", "kind": "mesh-gateway", "proxy": {"mode": "x"}}}`,
+			[]string{"b.json:1:13: service: Validation failed: invalid proxy mode", "b.json:1:13: service: Validation failed: Port must be non-zero"}},
+		{"a tagged address", `{"service": {"name": "x", "tagged_addresses": {"lan_ipv4": {"address": "::1"}}}}`, []string{"must be a valid ipv4 address"}},
+		{"several", `{"services": [{"id": "x"}, {"name": "y", "port": 1, "socket_path": "/s"}], "check": {"ttl": "1s"}}`,
+			[]string{"b.json:1:15: service: Missing service name", "b.json:1:28: service: Validation failed: socket_path cannot", "b.json:1:85: check: Missing check name"}},
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
@@ -82,13 +83,14 @@ func TestIgnoredSettingsWarn(t *testing.T) {
 		{"an unknown kind", `{"service": {"name": "x", "kind": "y"}}`, `unknown kind "y"`, "good=good[c] x=x[]", ""},
 		{"a wildcard address", `{"service": {"name": "x", "address": "0.0.0.0"}}`, "address 0.0.0.0 is not routable", "good=good[c] x=x[]", ""},
 		{"a check with two types", `{"check": {"name": "x", "http": "http://a", "tcp": "a:1", "interval": "1s"}}`, "a check can have only one type; using http and ignoring tcp", "good=good[c]", "x"},
-		{"a program beside a TTL", `{"check": {"name": "x", "ttl": "1s", "args": ["a"]}}`, "ignoring the script", "good=good[c]", "x"},
 		{"an unknown status", `{"check": {"id": "x", "ttl": "1s", "status": "up"}}`, "starts as critical", "good=good[c]", "x"},
 		{"a check with another service's ID", `{"service": {"name": "x", "check": {"id": "d", "ttl": "1s", "service_id": "y"}}}`,
 			`ignoring service_id "y"`, "good=good[c] x=x[d]", ""},
 		{"an upstream without a port",
 			`{"service": {"name": "x", "connect": {"sidecar_service": {"proxy": {"upstreams": [{"destination_name": "a"}]}}}}}`,
 			`ignoring upstream "a"`, "good=good[c] x=x[]", ""},
+		{"an invalid sidecar", `{"service": {"name": "x", "connect": {"sidecar_service": {"proxy": {"upstreams": [{"local_bind_port": 1}]}}}}}`,
+			"invalid sidecar_service: upstream destination name", "good=good[c] x=x[]", ""},
 		{"an alias with an interval", `{"check": {"name": "x", "alias_service": "good", "interval": "1s"}}`, "interval is ignored", "good=good[c]", "x"},
 	}
 	for _, tt := range tests {
@@ -173,5 +175,21 @@ func TestEntries(t *testing.T) {
 		if got := problems[i].String(); !strings.Contains(got, want) {
 			t.Errorf("problem %q does not contain %q", got, want)
 		}
+	}
+}
+
+// TestFilesDifferFromRequests reads definitions that the HTTP API rejects or interprets differently.
+func TestFilesDifferFromRequests(t *testing.T) {
+	t.Parallel()
+	d, err := definitions.Read(loadConfig(t, `{"service": {"name": "x", "kind": "typical", "weights": {"warning": 3},
+		"check": {"name": "second", "ttl": "1s"}, "checks": [{"name": "first", "ttl": "1s"}], "connect": {"sidecar_service": {}}},
+		"check": {"id": "c", "ttl": "1s", "service_id": "x-sidecar-proxy"}}`))
+	if err != nil || len(d.Warnings)+len(d.Orphans) > 0 {
+		t.Fatalf("got error %v, warnings %v and orphans %v, want none", err, d.Warnings, d.Orphans)
+	}
+	s := d.Services[0]
+	got := fmt.Sprintf("%q %v %s %s", s.Kind, *s.Weights, s.AllChecks()[0].Name, d.Checks[0].ID)
+	if want := `"" {1 3} first c`; got != want {
+		t.Errorf("got kind, weights, first check and standalone check %s, want %s", got, want)
 	}
 }

@@ -48,6 +48,11 @@ func (cl caller) authorizeService(reg *registration) error {
 	if old := cl.reg.services[row.ID]; old != nil {
 		replaced = old.row.Service
 	}
+	if strings.EqualFold(row.ID, api.ConsulService) { // on a server, it takes the place of the leader's registration
+		if err := cl.requireServiceOrNodeWrite(api.ConsulService); err != nil {
+			return err
+		}
+	}
 	if row.Kind == api.KindConnectProxy && row.Proxy != nil {
 		represented = row.Proxy.DestinationServiceName
 		// The destination of a sidecar is usually the service that the same request replaces.

@@ -15,7 +15,7 @@ import (
 )
 
 // isProxy reports whether the instance is a proxy or a gateway, to which config entries apply defaults.
-func (i *instance) isProxy() bool { return i.row.Kind != "" }
+func (i *instance) isProxy() bool { return IsProxyKind(i.row.Kind) }
 
 // destinationService returns the service that a proxy represents, whose config entry provides its defaults.
 func (i *instance) destinationService() string {

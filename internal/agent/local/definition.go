@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"maps"
 	"net/netip"
-	"slices"
 	"strings"
 
 	"github.com/ctl-sh/ctl/internal/agent/checks"
@@ -102,11 +101,16 @@ func (c *sidecarConnect) UnmarshalJSON(b []byte) error {
 	return checks.Decode(b, (*plain)(c))
 }
 
-// serviceKinds are the valid service kinds. "typical" is an alias for "".
-var serviceKinds = []string{"", api.KindTypical, api.KindConnectProxy, api.KindMeshGateway, api.KindTerminatingGateway, api.KindIngressGateway, api.KindAPIGateway}
+// IsProxyKind reports whether services of a kind are proxies or gateways. All other kinds are regular services.
+func IsProxyKind(kind string) bool { return kind == api.KindConnectProxy || isGatewayKind(kind) }
 
-// IsKnownKind reports whether kind is a valid service kind.
-func IsKnownKind(kind string) bool { return slices.Contains(serviceKinds, kind) }
+func isGatewayKind(kind string) bool {
+	switch kind {
+	case api.KindMeshGateway, api.KindTerminatingGateway, api.KindIngressGateway, api.KindAPIGateway:
+		return true
+	}
+	return false
+}
 
 // UnmarshalJSON implements json.Unmarshaler. It accepts both spellings of names, see checks.Decode;
 // serviceid is id.
@@ -145,53 +149,93 @@ const (
 	maxWeight       = 65535
 )
 
-// Validate sets the defaults and returns the first error as BadRequest. The validation order and the messages are those
-// that clients expect.
+// Validate sets the defaults of a definition from the HTTP API, and returns the first error as BadRequest. The
+// validation order and the messages are those that clients expect.
 func (d *ServiceDefinition) Validate() error {
-	err := d.normalizeAndValidate()
-	if err != nil && failure.KindOf(err) == failure.Internal {
-		err = failure.Wrap(failure.BadRequest, err)
+	if err := d.validateConfigTypes(); err != nil {
+		return failure.Newf(failure.BadRequest, "Request decode failed: %w", err)
 	}
-	return err
+	return failure.Wrap(failure.BadRequest, d.normalizeAndValidate(FromAPI))
 }
 
-func (d *ServiceDefinition) normalizeAndValidate() error {
+// ValidateFromFile is like Validate for a definition from a configuration file, for which Consul has other rules.
+// Notably, it accepts a sidecar with SidecarViolations.
+func (d *ServiceDefinition) ValidateFromFile() error {
+	return cmp.Or(d.validateConfigTypes(), d.normalizeAndValidate(FromFile), d.ValidateTaggedAddresses())
+}
+
+func (d *ServiceDefinition) normalizeAndValidate(source Source) error {
 	if d.Name == "" {
 		return errors.New(failure.TextMissingService) //nolint:staticcheck // Consul's text
 	}
-	if d.ID == "" {
-		d.ID = d.Name
-	}
-	if ip, err := netip.ParseAddr(strings.Trim(d.Address, "[]")); err == nil && ip.IsUnspecified() {
+	d.ID = cmp.Or(d.ID, d.Name)
+	if d.Address == "0.0.0.0" || d.Address == "::" || d.Address == "[::]" {
 		return errors.New("Invalid service address") //nolint:staticcheck // Consul's text
 	}
-	if d.Weights == nil {
-		d.Weights = &api.Weights{Passing: 1, Warning: 1}
-	}
+	d.Weights = cmp.Or(d.Weights, &api.Weights{Passing: 1, Warning: 1})
 	if err := validateWeights(d.Weights); err != nil {
 		return fmt.Errorf("Invalid Weights: %w", err) //nolint:staticcheck // Consul's text
 	}
-	if err := validateMeta(d.Meta); err != nil {
+	if err := d.validateMeta(); err != nil {
 		return fmt.Errorf("Invalid Service Meta: %w", err) //nolint:staticcheck // Consul's text
 	}
-	port, err := api.DefaultPort(d.Port, d.Ports)
-	if err != nil {
-		return fmt.Errorf("Validation failed: %w", Violations{err.Error()}) //nolint:staticcheck // Consul's text
-	}
-	d.Port = port
-	switch violations := append(d.basicViolations(), d.meshViolations()...); {
-	case len(violations) > 0 && d.parent != "":
-		return fmt.Errorf("Failed Validation: %w", violations) //nolint:staticcheck // Consul's text
-	case len(violations) > 0:
+	if violations := append(d.resolvePortAndListViolations(source), d.meshViolations()...); len(violations) > 0 {
 		return fmt.Errorf("Validation failed: %w", violations) //nolint:staticcheck // Consul's text
 	}
 	if err := d.validateChecks(); err != nil {
 		return err
 	}
-	if d.sidecar = d.newSidecar(); d.sidecar != nil {
-		return d.sidecar.normalizeAndValidate()
+	if d.sidecar = d.newSidecar(); d.sidecar == nil {
+		return nil
+	}
+	if err := d.sidecar.validateChecks(); err != nil {
+		return err
+	}
+	if err := d.sidecar.validateMeta(); err != nil {
+		return fmt.Errorf("Invalid SidecarService: %w", err) //nolint:staticcheck // Consul's text
+	}
+	violations := d.sidecar.resolvePortAndListViolations(source)
+	if source == FromAPI {
+		violations = append(violations, d.SidecarViolations()...)
+	}
+	if len(violations) > 0 {
+		return fmt.Errorf("Failed Validation: %w", violations) //nolint:staticcheck // Consul's text
 	}
 	return nil
+}
+
+// SidecarViolations returns the service mesh rules that the sidecar of a validated definition violates.
+func (d *ServiceDefinition) SidecarViolations() Violations {
+	if d.sidecar == nil {
+		return nil
+	}
+	return d.sidecar.meshViolations()
+}
+
+// ValidateTaggedAddresses fails with Invalid if a tagged address of a validated definition or its sidecar is not of the
+// IP version that its name states. It is not part of Validate, because clients expect it after authorization. Like
+// Consul, it accepts any wan_ipv6.
+func (d *ServiceDefinition) ValidateTaggedAddresses() error {
+	for _, name := range []string{"lan_ipv4", "wan_ipv4", "lan_ipv6"} {
+		if a, ok := d.TaggedAddresses[name]; ok && ipVersion(a.Address) != name[len("lan_"):] {
+			return failure.Newf(failure.Invalid, "Service tagged address %q must be a valid %s address", name, name[len("lan_"):])
+		}
+	}
+	if d.sidecar != nil {
+		return d.sidecar.ValidateTaggedAddresses()
+	}
+	return nil
+}
+
+// ipVersion returns "ipv4" or "ipv6", or "" if address is not an IP address.
+func ipVersion(address string) string {
+	switch ip, err := netip.ParseAddr(address); {
+	case err != nil, ip.Zone() != "":
+		return ""
+	case ip.Unmap().Is4():
+		return "ipv4"
+	}
+	return "ipv6"
 }
 
 // Violations are the rules that a definition violates.
@@ -208,22 +252,31 @@ func (v Violations) Error() string {
 	return failure.FormatErrorList(v...)
 }
 
-func (d *ServiceDefinition) basicViolations() (violations Violations) {
+// resolvePortAndListViolations sets Port from the named ports, and returns the violations other than meshViolations.
+func (d *ServiceDefinition) resolvePortAndListViolations(source Source) (violations Violations) {
+	if port, err := api.DefaultPort(d.Port, d.Ports); err != nil {
+		violations = append(violations, err.Error())
+	} else {
+		d.Port = port
+	}
 	for _, rule := range []struct {
 		broken bool
 		text   string
 	}{
-		{strings.EqualFold(d.ID, api.ConsulService), fmt.Sprintf("service ID %q is reserved for the servers", api.ConsulService)},
-		{strings.Contains(d.ID, "\x00"), "service ID must not contain a NUL character"},
-		{d.SocketPath != "" && (d.Address != "" || d.Port != 0), "SocketPath cannot be combined with Address or Port"},
-		{d.Port < 0 || d.Port > 65535, fmt.Sprintf("Port %d is out of range (0 to 65535)", d.Port)},
+		{strings.Contains(d.ID+d.Name, "\x00"), "service ID and name must not contain a NUL character"},
 		{d.Namespace != "" && d.Namespace != "default", "Namespaces are a Consul Enterprise feature"},
 		{d.Partition != "" && d.Partition != "default", "Partitions are a Consul Enterprise feature"},
-		{!IsKnownKind(d.Kind), fmt.Sprintf("unknown Kind %q", d.Kind)},
+		{
+			source == FromFile && d.parent == "" && d.SocketPath != "" && (d.Address != "" || d.Port != 0),
+			"socket_path cannot be combined with address or port",
+		},
 	} {
 		if rule.broken {
 			violations = append(violations, rule.text)
 		}
+	}
+	if d.Proxy != nil && source == FromFile {
+		violations = append(violations, d.Proxy.modeViolations()...)
 	}
 	return violations
 }
@@ -240,17 +293,20 @@ func validateWeights(w *api.Weights) error {
 	return nil
 }
 
-func validateMeta(meta map[string]string) error {
-	if len(meta) > maxMetaPairs {
+// wanFederationMetaKey is the only reserved metadata key that clients can set, on mesh gateways.
+const wanFederationMetaKey = "consul-wan-federation"
+
+func (d *ServiceDefinition) validateMeta() error {
+	if len(d.Meta) > maxMetaPairs {
 		return fmt.Errorf("Node metadata cannot contain more than %d key/value pairs", maxMetaPairs) // Consul's text
 	}
-	for k, v := range meta {
+	for k, v := range d.Meta {
 		switch {
 		case k == "":
 			return errors.New("Couldn't load metadata pair ('', '" + v + "'): Key cannot be blank") // Consul's text
 		case !metaKeyPattern().MatchString(k):
 			return fmt.Errorf("Couldn't load metadata pair ('%s', '%s'): Key contains invalid characters", k, v) //nolint:staticcheck // Consul's text
-		case strings.HasPrefix(k, api.ReservedMetaPrefix):
+		case strings.HasPrefix(k, api.ReservedMetaPrefix) && (k != wanFederationMetaKey || d.Kind != api.KindMeshGateway):
 			return fmt.Errorf("Couldn't load metadata pair ('%s', '%s'): Key prefix '%s' is reserved for internal use", k, v, api.ReservedMetaPrefix) //nolint:staticcheck // Consul's text
 		case len(k) > maxMetaKeyLen:
 			return fmt.Errorf("Couldn't load metadata pair ('%s', '%s'): Key is too long (limit: %d characters)", k, v, maxMetaKeyLen) //nolint:staticcheck // Consul's text
@@ -276,6 +332,14 @@ func (d *ServiceDefinition) AllChecks() []*checks.Definition {
 	return list
 }
 
+// ServiceIDs returns the IDs of a validated definition and its sidecar.
+func (d *ServiceDefinition) ServiceIDs() []string {
+	if d.sidecar != nil {
+		return []string{d.ID, d.sidecar.ID}
+	}
+	return []string{d.ID}
+}
+
 // CheckIDs returns the check IDs of a validated definition, including generated ones.
 func (d *ServiceDefinition) CheckIDs() []string {
 	defs := d.AllChecks()
@@ -294,28 +358,20 @@ func (d *ServiceDefinition) CheckIDs() []string {
 }
 
 func (d *ServiceDefinition) validateChecks() error {
-	seen := map[string]bool{}
-	for _, c := range d.AllChecks() {
+	all := d.AllChecks()
+	for _, c := range all {
 		if err := c.Validate(); err != nil && d.parent != "" {
 			return fmt.Errorf("Invalid check in sidecar_service: %w", err) //nolint:staticcheck // Consul's text
 		} else if err != nil {
 			return fmt.Errorf("Invalid check: %w", err) //nolint:staticcheck // Consul's text
 		}
-		if c.AliasNode == "" && c.AliasService == d.ID {
-			return fmt.Errorf("Invalid check: service %q cannot have an alias check that points to itself", d.ID) //nolint:staticcheck // Consul's text
-		}
-		if c.ServiceID != "" && c.ServiceID != d.ID {
-			return fmt.Errorf("Invalid check: ServiceID %q does not match the service being registered (%q)", c.ServiceID, d.ID) //nolint:staticcheck // Consul's text
-		}
-		if id := c.EffectiveID(); id != "" && seen[id] {
-			return fmt.Errorf("Invalid check: duplicate check ID %q", id) //nolint:staticcheck // Consul's text
-		}
-		if isReservedCheckID(c.EffectiveID()) {
-			return errReservedCheck(c.EffectiveID())
-		}
-		seen[c.EffectiveID()] = true
+	}
+	for _, c := range all {
 		if c.Status != "" && !checks.ValidStatus(c.Status) {
 			return errors.New("Status for checks must 'passing', 'warning', 'critical'") //nolint:staticcheck // Consul's text
+		}
+		if err := validateCheckID(c.EffectiveID()); err != nil {
+			return err
 		}
 	}
 	return nil
@@ -333,35 +389,18 @@ func (d *ServiceDefinition) RunsScript() bool {
 
 var dnsLabelPattern = lazyregexp.New(`^[A-Za-z0-9-]{1,63}$`)
 
-// InvalidDNSLabel describes the service name or tag that is not a valid DNS label, or returns "". Such a service is
-// registered anyway.
-func (d *ServiceDefinition) InvalidDNSLabel() string {
-	if !dnsLabelPattern().MatchString(d.Name) {
-		return "name " + d.Name
-	}
-	for _, t := range d.Tags {
-		if !dnsLabelPattern().MatchString(t) {
-			return "tag " + t
-		}
-	}
-	return ""
-}
-
 // toService returns the row of a validated definition.
 func (d *ServiceDefinition) toService() *Service {
 	s := &Service{
 		ID: d.ID, Service: d.Name, Tags: append([]string{}, d.Tags...), Meta: d.Meta, Port: d.Port, Address: d.Address,
 		SocketPath: d.SocketPath, TaggedAddresses: withDefaultTaggedAddresses(d.TaggedAddresses, d.Address, d.Port), Weights: *d.Weights, EnableTagOverride: d.EnableTagOverride,
-		Locality: d.Locality, Ports: append([]api.NamedPort(nil), d.Ports...),
+		Kind: d.Kind, Locality: d.Locality, Ports: append([]api.NamedPort(nil), d.Ports...),
 	}
 	if s.Meta == nil {
 		s.Meta = map[string]string{}
 	}
-	if d.Kind != api.KindTypical {
-		s.Kind = d.Kind
-	}
-	if s.Kind != "" {
-		s.Proxy = d.Proxy
+	if IsProxyKind(d.Kind) {
+		s.Proxy = d.Proxy.withoutEmptyObjects()
 	}
 	if d.Connect != nil && d.Connect.Native {
 		s.Connect = &api.ConnectNative{Native: true}
@@ -372,16 +411,12 @@ func (d *ServiceDefinition) toService() *Service {
 // withDefaultTaggedAddresses returns the given tagged addresses plus, if the service's address is an IP address, those
 // that clients expect.
 func withDefaultTaggedAddresses(given map[string]api.Address, address string, port int) map[string]api.Address {
-	ip, err := netip.ParseAddr(address)
-	if err != nil {
+	version := ipVersion(address)
+	if version == "" {
 		return given
 	}
-	lan, wan := "lan_ipv6", "wan_ipv6"
-	if ip.Unmap().Is4() {
-		lan, wan = "lan_ipv4", "wan_ipv4"
-	}
 	own := api.Address{Address: address, Port: port}
-	all := map[string]api.Address{lan: own, wan: own}
+	all := map[string]api.Address{"lan_" + version: own, "wan_" + version: own}
 	maps.Copy(all, given)
 	return all
 }
@@ -389,6 +424,7 @@ func withDefaultTaggedAddresses(given map[string]api.Address, address string, po
 // ValidateCheck sets the defaults of a check that is registered without a service, and returns the
 // first error as BadRequest.
 func ValidateCheck(d *checks.Definition) error {
+	d.ID = cmp.Or(d.EffectiveID(), d.Name)
 	switch err := d.Validate(); {
 	case d.Name == "":
 		return failure.New(failure.BadRequest, "Missing check name")
@@ -396,26 +432,18 @@ func ValidateCheck(d *checks.Definition) error {
 		return failure.New(failure.BadRequest, "Bad check status")
 	case err != nil:
 		return failure.Newf(failure.BadRequest, "Invalid check: %w", err)
-	case d.AliasNode == "" && d.AliasService != "" && d.AliasService == d.ServiceID:
-		return failure.Newf(failure.BadRequest, "Invalid check: service %q cannot have an alias check that points to itself", d.ServiceID)
 	case d.Namespace != "" && d.Namespace != "default", d.Partition != "" && d.Partition != "default":
 		return failure.New(failure.BadRequest, "Invalid check: Namespaces and Partitions are a Consul Enterprise feature")
 	}
-	if d.ID == "" {
-		d.ID = d.CheckID
-	}
-	if d.ID == "" {
-		d.ID = d.Name
-	}
-	if strings.Contains(d.ID, "\x00") {
-		return failure.New(failure.BadRequest, "Invalid check: ID must not contain a NUL character")
-	}
-	if isReservedCheckID(d.ID) {
-		return errReservedCheck(d.ID)
-	}
-	return nil
+	return validateCheckID(d.ID)
 }
 
-func errReservedCheck(id string) error {
-	return failure.Newf(failure.BadRequest, "Invalid check: ID %q is reserved", id)
+func validateCheckID(id string) error {
+	switch {
+	case strings.Contains(id, "\x00"):
+		return failure.New(failure.BadRequest, "Invalid check: ID must not contain a NUL character")
+	case isReservedCheckID(id):
+		return failure.Newf(failure.BadRequest, "Invalid check: ID %q is reserved", id)
+	}
+	return nil
 }

@@ -114,7 +114,7 @@ func TestProxyIsShownInOneSpelling(t *testing.T) {
 // TestEmptyCheckIsNone registers a service with an empty Check, which some clients always send.
 func TestEmptyCheckIsNone(t *testing.T) {
 	s := newState(t, "")
-	must(t, s.RegisterService(mustParseService(t, `{"Name":"w","Check":{"Name":"","TTL":"","Header":null,"TLSSkipVerify":false},"Checks":[{"TTL":"1h"}]}`), local.FromAPI, false, nil))
+	must(t, s.RegisterService(mustParseService(t, `{"Name":"w","Check":{"Name":"","TTL":"0s","Header":null,"TLSSkipVerify":false},"Checks":[{"TTL":"1h"}]}`), local.FromAPI, false, nil))
 	if got, want := checkStatuses(s), "service:w=critical"; got != want {
 		t.Errorf("checks %s, want %s", got, want)
 	}
@@ -176,7 +176,7 @@ func TestReRegistration(t *testing.T) {
 		t.Errorf("got %s, want %s", got, want)
 	}
 	must(t, s.RegisterService(mustParseService(t, `{"name":"web","tags":["x"],"check":{"ttl":"2h","checkid":"a"}}`), local.FromAPI, true, nil))
-	if got, want := checkStatuses(s), "_service_maintenance:web=critical a=passing"; got != want {
+	if got, want := checkStatuses(s), "a=passing"; got != want {
 		t.Errorf("got %s, want %s", got, want)
 	}
 	if c := s.Check("a"); !slices.Equal(c.ServiceTags, []string{"x"}) {

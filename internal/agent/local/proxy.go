@@ -4,7 +4,9 @@ import (
 	"cmp"
 	"encoding/json"
 	"fmt"
+	"net"
 	"slices"
+	"strconv"
 	"strings"
 
 	"github.com/ctl-sh/ctl/internal/agent/checks"
@@ -102,9 +104,6 @@ func (a *AccessLogs) UnmarshalJSON(b []byte) error {
 
 // meshViolations returns the service mesh rules that the definition violates.
 func (d *ServiceDefinition) meshViolations() (violations Violations) {
-	if d.Proxy != nil {
-		violations = d.Proxy.configViolations()
-	}
 	native, noPort := d.Connect != nil && d.Connect.Native, d.Port == 0 && d.SocketPath == ""
 	if d.Kind == api.KindConnectProxy {
 		proxy := cmp.Or(d.Proxy, &Proxy{})
@@ -121,6 +120,10 @@ func (d *ServiceDefinition) meshViolations() (violations Violations) {
 			violations = append(violations, "A Proxy cannot also be Connect Native, only typical services")
 		}
 		violations = append(violations, upstreamViolations(proxy.Upstreams)...)
+		violations = append(violations, exposeViolations(proxy.Expose.Paths)...)
+	}
+	if isGatewayKind(d.Kind) {
+		violations = d.gatewayViolations()
 	}
 	if native && noPort {
 		violations = append(violations, "Port or SocketPath must be set for a Connect native service.")
@@ -131,9 +134,6 @@ func (d *ServiceDefinition) meshViolations() (violations Violations) {
 	sidecar := d.Connect.SidecarService
 	if sidecar.ID != "" {
 		violations = append(violations, "A SidecarService cannot specify an ID as this is managed by the agent")
-	}
-	if strings.HasSuffix(sidecar.Kind, "-gateway") {
-		violations = append(violations, fmt.Sprintf("A SidecarService must be a %s and cannot have Kind %q", api.KindConnectProxy, sidecar.Kind))
 	}
 	if sidecar.Connect != nil && sidecar.Connect.SidecarService != nil {
 		violations = append(violations, "A SidecarService cannot have a nested SidecarService")
@@ -158,49 +158,156 @@ func (d *ServiceDefinition) RestrictedSettings() (r proxydefaults.Restricted) {
 	return r
 }
 
-// configViolations returns a violation for each Config that is not an object: clients could not decode the service.
-func (p *Proxy) configViolations() (violations Violations) {
+// validateConfigTypes fails if a Config of the service or its sidecar is not an object: clients could not decode the
+// service. It is not part of decoding, because registrations that earlier versions stored must still be loaded.
+func (d *ServiceDefinition) validateConfigTypes() (err error) {
 	check := func(field string, config json.RawMessage) {
-		if len(config) > 0 && config[0] != '{' && string(config) != "null" {
-			violations = append(violations, field+" must be an object, such as {\"protocol\": \"http\"}")
+		if err == nil && len(config) > 0 && config[0] != '{' && string(config) != "null" {
+			err = fmt.Errorf(`%s must be an object, such as {"protocol": "http"}`, field)
 		}
 	}
+	p := cmp.Or(d.Proxy, &Proxy{})
 	check("Proxy.Config", p.Config)
 	for i, u := range p.Upstreams {
 		check(fmt.Sprintf("Proxy.Upstreams[%d].Config", i), u.Config)
 	}
+	if err == nil && d.Connect != nil && d.Connect.SidecarService != nil {
+		return d.Connect.SidecarService.validateConfigTypes()
+	}
+	return err
+}
+
+// modeViolations returns a violation for each unknown mode. Consul checks modes only in configuration files.
+func (p *Proxy) modeViolations() (violations Violations) {
+	if !slices.Contains([]string{"", "direct", api.ProxyModeTransparent}, p.Mode) {
+		violations = append(violations, fmt.Sprintf("invalid proxy mode %q: must be direct or transparent", p.Mode))
+	}
+	check := func(g api.MeshGateway) {
+		if !slices.Contains([]string{"", "none", "local", "remote"}, g.Mode) {
+			violations = append(violations, fmt.Sprintf("invalid mesh gateway mode %q: must be none, local or remote", g.Mode))
+		}
+	}
+	check(p.MeshGateway)
+	for _, u := range p.Upstreams {
+		check(u.MeshGateway)
+	}
 	return violations
+}
+
+// withoutEmptyObjects returns a copy of p, which may be nil, without the optional objects that have no fields.
+func (p *Proxy) withoutEmptyObjects() *Proxy {
+	if p == nil {
+		return nil
+	}
+	nilIfEmpty := func(config json.RawMessage) json.RawMessage {
+		if text := strings.Trim(string(config), "{} \t\r\n"); text == "" || text == "null" {
+			return nil
+		}
+		return config
+	}
+	c := *p
+	c.Config, c.Upstreams = nilIfEmpty(c.Config), slices.Clone(c.Upstreams)
+	for i := range c.Upstreams {
+		c.Upstreams[i].Config = nilIfEmpty(c.Upstreams[i].Config)
+	}
+	if c.TransparentProxy != nil && *c.TransparentProxy == (TransparentProxy{}) {
+		c.TransparentProxy = nil
+	}
+	if c.AccessLogs != nil && *c.AccessLogs == (AccessLogs{}) {
+		c.AccessLogs = nil
+	}
+	return &c
+}
+
+// gatewayViolations returns the rules that the definition of a gateway violates.
+func (d *ServiceDefinition) gatewayViolations() (violations Violations) {
+	if d.Port == 0 && (d.Kind == api.KindMeshGateway || d.Kind == api.KindTerminatingGateway) {
+		violations = append(violations, "Port must be non-zero for a "+d.Kind)
+	}
+	if d.Connect != nil && d.Connect.SidecarService != nil {
+		violations = append(violations, "A "+d.Kind+" cannot have a sidecar service defined")
+	}
+	p := cmp.Or(d.Proxy, &Proxy{})
+	for _, field := range []struct {
+		name string
+		set  bool
+	}{
+		{"DestinationServiceName", p.DestinationServiceName != ""},
+		{"DestinationServiceID", p.DestinationServiceID != ""},
+		{"LocalServiceAddress", p.LocalServiceAddress != ""},
+		{"LocalServicePort", p.LocalServicePort != 0},
+		{"LocalServiceSocketPath", p.LocalServiceSocketPath != ""},
+		{"Upstreams", len(p.Upstreams) > 0},
+	} {
+		if field.set {
+			violations = append(violations, fmt.Sprintf("The Proxy.%s configuration is invalid for a %s", field.name, d.Kind))
+		}
+	}
+	return violations
+}
+
+// firstViolation returns the first rule that the upstream violates by itself, or "".
+func (u *Upstream) firstViolation() string {
+	switch otherPartition := u.DestinationPartition != "" && u.DestinationPartition != "default"; {
+	case otherPartition && u.DestinationPeer != "":
+		return "upstreams must target peers in the same partition as the service"
+	case otherPartition && u.Datacenter != "":
+		return "upstreams cannot target another datacenter in non default partition"
+	case u.DestinationType != api.UpstreamTypeService && u.DestinationType != api.UpstreamTypePreparedQuery:
+		return fmt.Sprintf("unknown upstream destination type: %q", u.DestinationType)
+	case u.DestinationName == "":
+		return "upstream destination name cannot be empty"
+	case u.DestinationName == "*" && !u.CentrallyConfigured:
+		return "upstream destination name cannot be a wildcard"
+	case u.DestinationPeer != "" && u.Datacenter != "":
+		return "upstream cannot specify both destination peer and datacenter"
+	case u.LocalBindPort == 0 && u.LocalBindSocketPath == "" && !u.CentrallyConfigured:
+		return "upstream local bind port or local socket path must be defined and nonzero"
+	case u.LocalBindPort != 0 && u.LocalBindSocketPath != "" && !u.CentrallyConfigured:
+		return "only one of upstream local bind port or local socket path can be defined and nonzero"
+	}
+	return ""
 }
 
 func upstreamViolations(upstreams []Upstream) (violations Violations) {
 	destinations, addresses := map[string]bool{}, map[string]bool{}
 	for _, u := range upstreams {
-		switch {
-		case u.DestinationName == "":
-			violations = append(violations, "upstream destination name cannot be empty")
-		case u.DestinationName == "*":
-			violations = append(violations, "upstream destination name cannot be a wildcard")
-		case !slices.Contains([]string{api.UpstreamTypeService, api.UpstreamTypePreparedQuery}, u.DestinationType):
-			violations = append(violations, fmt.Sprintf("unknown upstream destination type: %q", u.DestinationType))
-		}
-		if u.LocalBindPort == 0 && u.LocalBindSocketPath == "" {
-			violations = append(violations, "upstream local bind port or local socket path must be defined and nonzero")
+		if violation := u.firstViolation(); violation != "" {
+			violations = append(violations, violation)
 			continue
 		}
-		address := u.LocalBindSocketPath
-		if address == "" {
-			address = fmt.Sprintf("%s:%d", cmp.Or(u.LocalBindAddress, loopback), u.LocalBindPort)
-		}
-		if addresses[address] {
-			violations = append(violations, fmt.Sprintf("upstreams cannot contain duplicates by local bind address and port or unix path; %q is specified twice", address))
-		}
-		addresses[address] = true
 		destination := fmt.Sprintf("type=%q, name=%q, partition=%q, namespace=%q, peer=%q, datacenter=%q",
 			u.DestinationType, u.DestinationName, u.DestinationPartition, u.DestinationNamespace, u.DestinationPeer, u.Datacenter)
 		if destinations[destination] {
 			violations = append(violations, "upstreams cannot contain duplicates of ["+destination+"]")
+			continue
 		}
 		destinations[destination] = true
+		address := cmp.Or(u.LocalBindSocketPath, net.JoinHostPort(cmp.Or(u.LocalBindAddress, loopback), strconv.Itoa(u.LocalBindPort)))
+		if addresses[address] && !u.CentrallyConfigured {
+			violations = append(violations, fmt.Sprintf("upstreams cannot contain duplicates by local bind address and port or unix path; %q is specified twice", address))
+		}
+		addresses[address] = true
+	}
+	return violations
+}
+
+func exposeViolations(paths []ExposePath) (violations Violations) {
+	ports := map[int]bool{}
+	for _, p := range paths {
+		if p.Path == "" {
+			violations = append(violations, "expose.paths: empty path exposed")
+		}
+		if ports[p.ListenerPort] {
+			violations = append(violations, "expose.paths: duplicate listener ports exposed")
+		}
+		ports[p.ListenerPort] = true
+		if p.ListenerPort < 1 || p.ListenerPort > 65535 {
+			violations = append(violations, fmt.Sprintf("expose.paths: invalid listener port: %d", p.ListenerPort))
+		}
+		if protocol := strings.ToLower(p.Protocol); protocol != "" && protocol != "http" && protocol != "http2" {
+			violations = append(violations, fmt.Sprintf("protocol '%s' not supported for path: %s, must be in: [http http2]", protocol, p.Path))
+		}
 	}
 	return violations
 }

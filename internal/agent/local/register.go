@@ -31,8 +31,8 @@ func (s *State) RegisterService(d *ServiceDefinition, source Source, replaceChec
 	if err != nil {
 		return err
 	}
-	if what := d.InvalidDNSLabel(); what != "" && reg.isNew {
-		s.log.Warn("service will not be discoverable via DNS: "+what+" is not a valid DNS label", logging.KeyService, d.ID)
+	if reg.isNew && !dnsLabelPattern().MatchString(d.Name) {
+		s.log.Warn("service name is not a valid DNS label, so DNS lookups may fail", logging.KeyService, d.ID, "name", d.Name)
 	}
 	return s.disk.fsyncUpTo(mark, onApplied)
 }
@@ -225,13 +225,12 @@ func (cl caller) authorizeAndBuildCheck(d *checks.Definition, source Source) (*c
 	var service *Service
 	if i := r.services[d.ServiceID]; i != nil {
 		service = i.row
+	} else if d.ServiceID != "" {
+		return nil, failure.Newf(failure.NotFound, "ServiceID %q does not exist", d.ServiceID)
 	}
 	c := r.newCheck(d.ID, d, service, source)
 	if err := cl.requireServiceOrNodeWrite(c.row.ServiceName); err != nil {
 		return nil, err
-	}
-	if d.ServiceID != "" && service == nil {
-		return nil, failure.Newf(failure.NotFound, "ServiceID %q does not exist", d.ServiceID)
 	}
 	return c, cl.authorizeCheck(d.ID, c)
 }
@@ -240,13 +239,18 @@ func (cl caller) authorizeAndBuildCheck(d *checks.Definition, source Source) (*c
 func (s *State) ValidateDefinitions(services []*ServiceDefinition, checkDefs []*checks.Definition) error {
 	known := map[string]bool{}
 	for _, d := range services {
-		if err := d.Validate(); err != nil {
+		if err := d.ValidateFromFile(); err != nil {
 			return fmt.Errorf("service %q: %w", d.Name, err)
 		}
 		if known[d.ID] {
 			return fmt.Errorf("service ID %q is defined twice", d.ID)
 		}
 		known[d.ID] = true
+	}
+	for _, d := range services {
+		for _, id := range d.ServiceIDs() {
+			known[id] = true
+		}
 	}
 	for _, d := range checkDefs {
 		err := ValidateCheck(d)
@@ -272,9 +276,8 @@ func (s *State) Reload(services []*ServiceDefinition, checkDefs []*checks.Defini
 		if err := s.RegisterService(d, FromFile, false, nil); err != nil {
 			return err
 		}
-		known[d.ID] = true
-		if d.sidecar != nil {
-			known[d.sidecar.ID] = true
+		for _, id := range d.ServiceIDs() {
+			known[id] = true
 		}
 		for _, id := range d.checkIDsWithSidecar() {
 			defined[id] = true

@@ -95,7 +95,8 @@ func newRegistry(cfg Config, runner Runner) *registry {
 	return r
 }
 
-// newServiceChecks returns the checks of a service definition by id. It needs no lock.
+// newServiceChecks returns the checks of a service definition by ID; of several with one ID, the last one. It needs no
+// lock.
 func (r *registry) newServiceChecks(d *ServiceDefinition, i *instance, source Source) map[string]*checkState {
 	list := map[string]*checkState{}
 	ids := d.CheckIDs()
@@ -128,7 +129,7 @@ func (r *registry) newCheck(id string, def *checks.Definition, service *Service,
 		Notes:       def.Notes,
 		Status:      def.Status,
 		ServiceTags: []string{},
-		Type:        string(def.Kind()),
+		Type:        string(def.ReportedKind()),
 		Interval:    time.Duration(def.Interval).String(),
 		Timeout:     time.Duration(def.Timeout).String(),
 	}}}
@@ -303,10 +304,10 @@ func (r *registry) nodeAndServiceChecks(serviceID string) iter.Seq2[string, *che
 	}
 }
 
-// obsoleteCheckIDs returns the IDs of a service's checks that are not in keepChecks, except its maintenance check.
+// obsoleteCheckIDs returns the IDs of a service's checks that are not in keepChecks, including its maintenance check.
 func (r *registry) obsoleteCheckIDs(serviceID string, keepChecks map[string]*checkState) (ids []string) {
-	for id, c := range r.checksByService[serviceID] {
-		if _, keep := keepChecks[id]; !keep && c.def != nil {
+	for id := range r.checksByService[serviceID] {
+		if _, keep := keepChecks[id]; !keep {
 			ids = append(ids, id)
 		}
 	}

@@ -3,12 +3,10 @@ package local
 import (
 	"cmp"
 	"fmt"
-	"strings"
 	"time"
 
 	"github.com/ctl-sh/ctl/internal/agent/checks"
 	"github.com/ctl-sh/ctl/internal/api"
-	"github.com/ctl-sh/ctl/internal/state/acl/authz"
 	"github.com/ctl-sh/ctl/internal/util/failure"
 	"github.com/ctl-sh/ctl/internal/util/logging"
 )
@@ -32,9 +30,12 @@ func (d *ServiceDefinition) newSidecar() *ServiceDefinition {
 		return nil
 	}
 	s := *d.Connect.SidecarService
-	s.parent, s.Kind = d.ID, api.KindConnectProxy
+	s.parent, s.Kind = d.ID, cmp.Or(s.Kind, api.KindConnectProxy)
 	s.ID, s.Name = d.ID+sidecarSuffix, cmp.Or(s.Name, d.Name+sidecarSuffix)
 	s.Address, s.Token = cmp.Or(s.Address, d.Address), cmp.Or(s.Token, d.Token)
+	weights := *cmp.Or(s.Weights, &api.Weights{Warning: 1})
+	weights.Passing = cmp.Or(weights.Passing, 1)
+	s.Weights = &weights
 	if len(s.Tags) == 0 {
 		s.Tags = d.Tags
 	}
@@ -94,18 +95,8 @@ func (s *State) planSidecar(d *ServiceDefinition, source Source) (*registration,
 	if err := cmp.Or(s.authorizeService(reg), noPort); err != nil {
 		return nil, err
 	}
-	switch other := s.registry.findSidecarOnSamePort(reg.instance.row); {
-	case other == "":
-	case source == FromFile:
-		// An agent must be able to start with Consul's files, and Consul does not detect this conflict.
+	if other := s.registry.findSidecarOnSamePort(reg.instance.row); other != "" {
 		s.log.Warn("two sidecar proxies use the same port; one of them will fail to listen", logging.KeyService, d.ID, "other", other, "port", port)
-	case s.requirePermission(authz.Service, s.registry.services[other].row.Service, authz.Read) != nil:
-		return nil, failure.Newf(failure.Conflict, "sidecar %q cannot use port %d because another sidecar already uses it; "+
-			"choose a different port, or omit the port to have one assigned", d.ID, port)
-	default:
-		return nil, failure.Newf(failure.Conflict, "sidecar %q cannot use port %d because %q already uses it; choose a "+
-			"different port, omit the port to have one assigned, or deregister %q",
-			d.ID, port, other, strings.TrimSuffix(other, sidecarSuffix))
 	}
 	return reg, nil
 }
@@ -113,7 +104,7 @@ func (s *State) planSidecar(d *ServiceDefinition, source Source) (*registration,
 // chooseSidecarPort returns the port for a sidecar: the one in the definition, the one it already has, or the lowest
 // free one in the range.
 func (r *registry) chooseSidecarPort(d *ServiceDefinition) (int, error) {
-	if d.Port != 0 || d.SocketPath != "" {
+	if d.Port > 0 {
 		return d.Port, nil
 	}
 	allowed := r.cfg.SidecarPorts

@@ -62,10 +62,7 @@ func TestSidecarPorts(t *testing.T) {
 		t.Errorf("log: %s", log.String())
 	}
 	const same = `{"name":"e","connect":{"sidecar_service":{"port":21002}}}`
-	err = s.RegisterService(mustParseService(t, same), local.FromAPI, false, nil)
-	if want := `sidecar "e-sidecar-proxy" cannot use port 21002 because "b-sidecar-proxy" already uses it`; err == nil || !strings.HasPrefix(err.Error(), want) {
-		t.Errorf("with the port of another sidecar: error %v, want %s", err, want)
-	}
+	register(same, "b=1 b~=21002 c=1 c~=21000 e=0 e~=21002 other=21001")
 	register(`{"name":"e","connect":{"sidecar_service":{"port":21002,"address":"10.0.0.9"}}}`, "b=1 b~=21002 c=1 c~=21000 e=0 e~=21002 other=21001")
 	must(t, s.DeregisterService("e", nil))
 	before := servicePorts(s)
@@ -160,5 +157,15 @@ func TestRemovedWithSidecar(t *testing.T) {
 	}
 	if !slices.Contains(deleted, "a-sidecar-proxy") {
 		t.Errorf("deregisters %v from the catalog, want the sidecar, too", deleted)
+	}
+}
+
+func TestOnlyNamesWarnAboutDNS(t *testing.T) {
+	for text, want := range map[string]bool{`{"name":"web","tags":["traefik.enable=true"]}`: false, `{"name":"a b"}`: true} {
+		var log strings.Builder
+		must(t, meshState(t, "", &log).RegisterService(mustParseService(t, text), local.FromAPI, false, nil))
+		if got := strings.Contains(log.String(), "DNS"); got != want {
+			t.Errorf("%s: got log %q, want a warning: %t", text, log.String(), want)
+		}
 	}
 }

@@ -61,7 +61,7 @@ func (s *fakeServers) Do(ctx context.Context, _, _ string, q url.Values, _ []byt
 
 func registerGateway(t *testing.T, state *local.State, name, token string) {
 	t.Helper()
-	d, err := local.ParseService([]byte(`{"Name":"` + name + `","Kind":"mesh-gateway","Token":"` + token + `"}`))
+	d, err := local.ParseService([]byte(`{"Name":"` + name + `","Kind":"mesh-gateway","Port":1,"Token":"` + token + `"}`))
 	if err == nil {
 		err = d.Validate()
 	}

@@ -17,12 +17,17 @@ import (
 // agentService is a service in the format of the agent's routes.
 type agentService struct {
 	*local.Service
-	ContentHash string `json:",omitempty"`
+	Proxy       *agentProxy `json:",omitempty"`
+	ContentHash string      `json:",omitempty"`
 	Datacenter  string
 }
 
 func (a *API) toAgentService(s *local.Service) *agentService {
-	return &agentService{Service: s, Datacenter: a.Datacenter}
+	row := &agentService{Service: s, Proxy: (*agentProxy)(s.Proxy), Datacenter: a.Datacenter}
+	if s.Proxy == nil && local.IsProxyKind(s.Kind) {
+		row.Proxy = &agentProxy{}
+	}
+	return row
 }
 
 const (
@@ -91,7 +96,7 @@ func withExposedPaths(s *local.Service, paths []local.ExposePath) *local.Service
 type instanceHealth struct {
 	AggregatedStatus string
 	Service          *agentService
-	Checks           []*local.Check
+	Checks           []healthCheck
 }
 
 var severity = []string{api.Passing, api.Warning, api.Critical, api.Maintenance}
@@ -124,7 +129,11 @@ func (a *API) buildInstanceHealth(r *httpapi.Request, auth authz.Authorizer, s *
 		}
 		return c.ServiceName != s.Service // another service has taken the ID since s was read
 	})
-	return instanceHealth{AggregatedStatus: status, Service: a.toAgentService(s), Checks: list}
+	h := instanceHealth{AggregatedStatus: status, Service: a.toAgentService(s), Checks: make([]healthCheck, len(list))}
+	for i, c := range list {
+		h.Checks[i] = newHealthCheck(c)
+	}
+	return h
 }
 
 // authorizeServiceRead returns the authorizer for the request's token, and fails unless it has service:read.

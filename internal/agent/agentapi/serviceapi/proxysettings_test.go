@@ -36,6 +36,9 @@ func TestRestrictedProxySettings(t *testing.T) {
 		{`"envoy_extensions":[{"Name":"builtin/ext-authz","required":true}]`, true, 400},
 	} {
 		for _, form := range []string{proxy, sidecar, gateway} {
+			if form == gateway && strings.Contains(c.settings, "Upstreams") {
+				continue // invalid for a gateway
+			}
 			f := newFixture(t)
 			f.api.Authz = c.mesh
 			f.buildMux(t)

@@ -132,7 +132,7 @@ func (a *API) registrationToken(r *httpapi.Request, bodyToken string) string {
 }
 
 var errScriptsDisabled = failure.New(failure.Invalid,
-	"Scripts are disabled on this agent; to enable, configure 'enable_script_checks' to true")
+	"Scripts are disabled on this agent from remote calls; to enable, configure 'enable_script_checks' to true")
 
 func (a *API) handleRegisterService(ctx context.Context, r *httpapi.Request, state *local.State) error {
 	d := &local.ServiceDefinition{}
@@ -149,13 +149,15 @@ func (a *API) handleRegisterService(ctx context.Context, r *httpapi.Request, sta
 	if err := a.authorizeProxySettings(ctx, r, d); err != nil {
 		return err
 	}
-	if d.RunsScript() && !a.AllowScripts {
-		return cmp.Or(a.requireServiceAccess(ctx, r, d.Name, authz.Write), errScriptsDisabled)
+	err := d.ValidateTaggedAddresses()
+	if err == nil && d.RunsScript() && !a.AllowScripts {
+		err = errScriptsDisabled
 	}
-	replace, err := parseBoolParam(r, "replace-existing-checks")
 	if err != nil {
-		return err
+		return cmp.Or(a.requireServiceAccess(ctx, r, d.Name, authz.Write), err)
 	}
+	value := r.Query.Get("replace-existing-checks")
+	replace := r.Has("replace-existing-checks") && (value == "" || value == "true") // Consul ignores other values
 	return state.RegisterService(d, local.FromAPI, replace, a.catalogPushFunc(ctx))
 }
 
@@ -173,22 +175,6 @@ func validateCheckCount(d *local.ServiceDefinition) error {
 		return failure.Newf(failure.TooLarge, "too many health checks in the service definition: got %d, the limit is %d", n, maxChecks)
 	}
 	return nil
-}
-
-// parseBoolParam returns a boolean parameter. Without a value it is true.
-func parseBoolParam(r *httpapi.Request, name string) (bool, error) {
-	if !r.Has(name) {
-		return false, nil
-	}
-	v := r.Query.Get(name)
-	if v == "" {
-		return true, nil
-	}
-	on, err := strconv.ParseBool(v)
-	if err != nil {
-		return false, failure.Newf(failure.BadRequest, "Invalid value for ?%s", name)
-	}
-	return on, nil
 }
 
 func (a *API) handleDeregisterService(ctx context.Context, r *httpapi.Request, state *local.State) error {

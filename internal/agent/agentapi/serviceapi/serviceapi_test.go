@@ -177,7 +177,6 @@ func TestErrorResponses(t *testing.T) {
 		{"broken body", register, "{", 400, "Request decode failed: unexpected EOF"},
 		{"unknown field", register, `{"Name":"x","Foo":1}`, 400, `Request decode failed: json: unknown field "Foo"`},
 		{"unknown field of a check", register, `{"Name":"x","Check":{"foo_bar":1}}`, 400, `Request decode failed: json: unknown field "foo_bar"`},
-		{"two spellings", register, `{"Name":"x","enable_tag_override":true,"EnableTagOverride":false}`, 400, `Request decode failed: json: field "EnableTagOverride" is set twice with different spellings`},
 		{"wrong type", register, `{"Name":1}`, 400, "Request decode failed: json: cannot unmarshal number"},
 		{"no name", register, `{}`, 400, "Missing service name"},
 		{"wildcard address", register, `{"Name":"x","Address":"::"}`, 400, "Invalid service address"},
@@ -186,23 +185,26 @@ func TestErrorResponses(t *testing.T) {
 		{"weights", register, `{"Name":"x","Weights":{"Passing":0}}`, 400, "Invalid Weights: "},
 		{"meta", register, `{"Name":"x","Meta":{"a b":"c"}}`, 400, "Invalid Service Meta: "},
 		{"reserved meta", register, `{"Name":"x","Meta":{"consul-x":"c"}}`, 400, "Invalid Service Meta: Couldn't load metadata pair ('consul-x', 'c'): Key prefix 'consul-' is reserved for internal use"},
-		{"socket and port", register, `{"Name":"x","SocketPath":"/s","Port":1}`, 400, "Validation failed: "},
-		{"reserved", register, `{"Name":"consul"}`, 400, "Validation failed: "},
 		{"check without a kind", register, `{"Name":"x","Check":{"Notes":"n"}}`, 400, "Invalid check: TTL must be > 0 for TTL checks"},
 		{"check without interval", register, `{"Name":"x","Check":{"HTTP":"http://x"}}`, 400, "Invalid check: Interval must be > 0"},
-		{"check of two kinds", register, `{"Name":"x","Check":{"HTTP":"http://x","TCP":"x:1","Interval":"1s"}}`, 400, "Invalid check: a check must have exactly one type"},
-		{"alias of itself", register, `{"Name":"x","Check":{"AliasService":"x"}}`, 400, "Invalid check: service \"x\" cannot have an alias check"},
 		{"check status", register, `{"Name":"x","Check":{"TTL":"1s","Status":"good"}}`, 400, "Status for checks must 'passing', 'warning', 'critical'"},
 		{"bad duration", register, `{"Name":"x","Check":{"TTL":"abc"}}`, 400, "Request decode failed: time: invalid duration"},
 		{"scripts off", register, `{"Name":"x","Check":{"Args":["true"],"Interval":"1s"}}`, 500, "Scripts are disabled"},
 		{"check of a sidecar", register, `{"Name":"x","Connect":{"SidecarService":{"Check":{"TCP":"x:1"}}}}`, 400, "Invalid check in sidecar_service: Interval must be > 0"},
-		{"settings of a proxy that are a list", register, `{"Name":"x","Kind":"connect-proxy","Port":1,"Proxy":{"DestinationServiceName":"w","Config":[1]}}`, 400, "Validation failed: 1 error occurred:\n\t* Proxy.Config must be an object"},
-		{"settings of a gateway that are a number", register, `{"Name":"x","Kind":"mesh-gateway","Port":1,"Proxy":{"config": 5}}`, 400, "Validation failed: 1 error occurred:\n\t* Proxy.Config must be an object"},
-		{"settings of an upstream that are a text", register, `{"Name":"x","Kind":"connect-proxy","Port":1,"Proxy":{"DestinationServiceName":"w","Upstreams":[{"DestinationName":"a","LocalBindPort":1,"Config":{}},{"DestinationName":"b","LocalBindPort":2,"Config":"str"}]}}`, 400, "Validation failed: 1 error occurred:\n\t* Proxy.Upstreams[1].Config must be an object"},
+		{"settings of a proxy that are a list", register, `{"Name":"x","Kind":"connect-proxy","Port":1,"Proxy":{"DestinationServiceName":"w","Config":[1]}}`, 400, "Request decode failed: Proxy.Config must be an object"},
+		{"settings of a gateway that are a number", register, `{"Name":"x","Kind":"mesh-gateway","Port":1,"Proxy":{"config": 5}}`, 400, "Request decode failed: Proxy.Config must be an object"},
+		{"settings of an upstream that are a text", register, `{"Name":"x","Kind":"connect-proxy","Port":1,"Proxy":{"DestinationServiceName":"w","Upstreams":[{"DestinationName":"a","LocalBindPort":1,"Config":{}},{"DestinationName":"b","LocalBindPort":2,"Config":"str"}]}}`, 400, "Request decode failed: Proxy.Upstreams[1].Config must be an object"},
 		{"extensions that are a number", register, `{"Name":"x","Kind":"connect-proxy","Port":1,"Proxy":{"DestinationServiceName":"w","EnvoyExtensions":5}}`, 400, "Request decode failed: json: cannot unmarshal number"},
 		{"an extension with an unknown field", register, `{"Name":"x","Kind":"connect-proxy","Port":1,"Proxy":{"DestinationServiceName":"w","EnvoyExtensions":[{"Nam":"a"}]}}`, 400, `Request decode failed: json: unknown field "Nam"`},
-		{"settings of a sidecar that are a list", register, `{"Name":"x","Port":1,"Connect":{"SidecarService":{"Proxy":{"Config":[1]}}}}`, 400, "Failed Validation: 1 error occurred:\n\t* Proxy.Config must be an object"},
-		{"gateway as a sidecar", register, `{"Name":"x","Port":1,"Connect":{"SidecarService":{"Kind":"mesh-gateway","Port":7}}}`, 400, "Validation failed: 1 error occurred:\n\t* A SidecarService must be a connect-proxy and cannot have Kind \"mesh-gateway\""},
+		{"settings of a sidecar that are a list", register, `{"Name":"x","Port":1,"Connect":{"SidecarService":{"Proxy":{"Config":[1]}}}}`, 400, "Request decode failed: Proxy.Config must be an object"},
+		{"gateway as a sidecar", register, `{"Name":"x","Port":1,"Connect":{"SidecarService":{"Kind":"mesh-gateway","Port":7}}}`, 400, "Failed Validation: 4 errors occurred:\n\t* The Proxy.DestinationServiceName configuration is invalid for a mesh-gateway"},
+		{"gateway without a port", register, `{"Name":"x","Kind":"terminating-gateway"}`, 400, "Validation failed: 1 error occurred:\n\t* Port must be non-zero"},
+		{"exposed path without a port", register, `{"Name":"x","Connect":{"SidecarService":{"Proxy":{"Expose":{"Paths":[{"Path":"/"}]}}}}}`, 400, "Failed Validation: 1 error occurred:\n\t* expose.paths: invalid listener port: 0"},
+		{"upstream with a port and a socket", register, `{"Name":"x","Connect":{"SidecarService":{"Proxy":{"Upstreams":[{"DestinationName":"a","LocalBindPort":1,"LocalBindSocketPath":"/s"}]}}}}`, 400, "Failed Validation: 1 error occurred:\n\t* only one of"},
+		{"tagged address", register, `{"Name":"x","TaggedAddresses":{"lan_ipv6":{"Address":"10.0.0.1"}}}`, 500, `Service tagged address "lan_ipv6" must be a valid ipv6 address`},
+		{"NUL in a check ID", register, `{"Name":"x","Check":{"CheckID":"a\u0000","TTL":"1s"}}`, 400, "Invalid check: ID must not contain"},
+		{"alias with a probe", register, `{"Name":"x","Check":{"AliasService":"a","TCP":"x:1","Interval":"1s"}}`, 400, "Invalid check: Interval cannot be set for Alias checks"},
+		{"empty duration", register, `{"Name":"x","Check":{"TTL":"1s","Timeout":""}}`, 400, "Request decode failed: time: invalid duration"},
 		{"check without a name", check, `{"TTL":"1s"}`, 400, "Missing check name"},
 		{"check, bad status", check, `{"Name":"c","TTL":"1s","Status":"x"}`, 400, "Bad check status"},
 		{"check, no TTL", check, `{"Name":"c"}`, 400, "Invalid check: TTL must be > 0 for TTL checks"},
@@ -264,12 +266,12 @@ func TestHealthResponses(t *testing.T) {
 // registration.
 func TestExposedChecks(t *testing.T) {
 	f := newFixture(t).startServer(t)
-	f.do("PUT", "/v1/agent/service/register", `{"Name":"web","Port":80,"Connect":{"SidecarService":{"Proxy":{"Expose":{"Checks":true,"Paths":[{"Path":"/a"}]}}}}}`)
+	f.do("PUT", "/v1/agent/service/register", `{"Name":"web","Port":80,"Connect":{"SidecarService":{"Proxy":{"Expose":{"Checks":true,"Paths":[{"ListenerPort":1,"Path":"/a"}]}}}}}`)
 	const path = "/v1/agent/service/web-sidecar-proxy?exposed-checks"
 	before := f.do("GET", path, "").Header().Get("X-Consul-Contenthash")
 	f.do("PUT", "/v1/agent/check/register", `{"Name":"up","ServiceID":"web","HTTP":"http://127.0.0.1:81/health","Interval":"1h"}`)
 	w := f.do("GET", path, "")
-	const want = `"Paths":[{"Path":"/a"},{"ListenerPort":21500,"Path":"/health","LocalPathPort":81,"Protocol":"http","ParsedFromCheck":true}]`
+	const want = `"Paths":[{"ListenerPort":1,"Path":"/a","ParsedFromCheck":false},{"ListenerPort":21500,"Path":"/health","LocalPathPort":81,"Protocol":"http","ParsedFromCheck":true}]`
 	if !strings.Contains(w.Body.String(), want) || w.Header().Get("X-Consul-Contenthash") == before {
 		t.Errorf("got %s\nwant another hash than %s, and %s", w.Body, before, want)
 	}

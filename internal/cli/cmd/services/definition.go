@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/ctl-sh/ctl/internal/agent/definitions"
 	"github.com/ctl-sh/ctl/internal/api"
 	"github.com/ctl-sh/ctl/internal/cli"
 	"github.com/ctl-sh/ctl/internal/config"
@@ -80,7 +81,14 @@ func readDefinitionsFromPath(f *cli.Factory, path string) ([]*serviceDefinition,
 	}
 	var list []*serviceDefinition
 	for _, d := range c.Services {
-		s := &serviceDefinition{json: []byte(d.JSON)}
+		body, warnings, err := definitions.ServiceRequest(d)
+		if err != nil {
+			return nil, fmt.Errorf("%s: %w", d.At, err)
+		}
+		for _, w := range warnings {
+			fmt.Fprintln(f.Streams.Err, w)
+		}
+		s := &serviceDefinition{json: body}
 		if err := json.Unmarshal(s.json, s); err != nil {
 			return nil, fmt.Errorf("%s: %w", d.At, err)
 		}
