@@ -15,8 +15,8 @@ import (
 	"github.com/ctl-sh/ctl/internal/agent/local/journal"
 )
 
-// registrationsFile is the file in the data directory with the registrations from the HTTP API and
-// the results of TTL checks.
+// registrationsFile is the file in the data directory with the registrations from the HTTP API, the results of TTL
+// checks, and the ports of the sidecars in the configuration files.
 const registrationsFile = "registrations"
 
 // HasRegistrations reports whether a data directory may hold registrations.
@@ -31,6 +31,9 @@ const (
 	keyCheck   = "c"
 	keyTTL     = "t"
 )
+
+// keySidecarPorts is the journal key of registry.fileSidecarPorts.
+const keySidecarPorts = "ports"
 
 // savedService is a service on disk. PendingSync is true if the catalog has not acknowledged it.
 type savedService struct {

@@ -88,6 +88,11 @@ func (l *loader) loadAll() (orphans []journal.Record) {
 			orphans = append(orphans, checkDeletionRecords(id)...)
 		}
 	}
+	if b := l.values[keySidecarPorts]; len(b) > 0 {
+		if err := json.Unmarshal(b, &l.registry.fileSidecarPorts); err != nil {
+			l.disk.log.Warn("failed to read persisted sidecar ports, assigning new ones", logging.KeyError, err)
+		}
+	}
 	l.registry.persistedPending = true // some registrations may be pending
 	l.registry.recomputeAliasStatuses()
 	return orphans

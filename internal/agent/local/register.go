@@ -271,6 +271,9 @@ func (s *State) Reload(services []*ServiceDefinition, checkDefs []*checks.Defini
 	if err := s.ValidateDefinitions(services, checkDefs); err != nil {
 		return err
 	}
+	if err := s.saveFileSidecarPorts(services); err != nil { // releases the ports of removed sidecars
+		return err
+	}
 	known, defined := map[string]bool{}, map[string]bool{}
 	for _, d := range services {
 		if err := s.RegisterService(d, FromFile, false, nil); err != nil {
@@ -288,6 +291,9 @@ func (s *State) Reload(services []*ServiceDefinition, checkDefs []*checks.Defini
 			return err
 		}
 		defined[d.ID] = true
+	}
+	if err := s.saveFileSidecarPorts(services); err != nil {
+		return err
 	}
 	return s.deregisterSelection(func(r *registry) (selection, error) { return r.selectStaleFileDefinitions(known, defined), nil }, nil)
 }

@@ -35,6 +35,9 @@ type registry struct {
 	proxyList watchable.Value[map[string]RegisteredProxy]
 	exposure  *exposedPorts
 	aliases   localAliases
+	// fileSidecarPorts holds the ports of the sidecars in the configuration files by ID, so that they survive a restart.
+	// The map is replaced, never modified.
+	fileSidecarPorts map[string]int
 	// persistedPending is false only if no registration on disk is marked as pending.
 	persistedPending bool
 	// hasCompared is true once the registrations have been compared with the catalog.

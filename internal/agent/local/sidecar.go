@@ -3,9 +3,11 @@ package local
 import (
 	"cmp"
 	"fmt"
+	"maps"
 	"time"
 
 	"github.com/ctl-sh/ctl/internal/agent/checks"
+	"github.com/ctl-sh/ctl/internal/agent/local/journal"
 	"github.com/ctl-sh/ctl/internal/api"
 	"github.com/ctl-sh/ctl/internal/util/failure"
 	"github.com/ctl-sh/ctl/internal/util/logging"
@@ -101,19 +103,29 @@ func (s *State) planSidecar(d *ServiceDefinition, source Source) (*registration,
 	return reg, nil
 }
 
-// chooseSidecarPort returns the port for a sidecar: the one in the definition, the one it already has, or the lowest
-// free one in the range.
+// chooseSidecarPort returns the port for a sidecar: the one in the definition, the one it already has or had before a
+// restart, or the lowest free one in the range.
 func (r *registry) chooseSidecarPort(d *ServiceDefinition) (int, error) {
 	if d.Port > 0 {
 		return d.Port, nil
 	}
 	allowed := r.cfg.SidecarPorts
+	current := r.fileSidecarPorts[d.ID]
+	if i := r.services[d.ID]; i != nil && i.sidecar {
+		current = i.row.Port
+	}
+	if current > 0 && current >= allowed.Min && current <= allowed.Max {
+		return current, nil
+	}
 	taken := map[int]bool{}
-	for id, i := range r.services {
-		if id == d.ID && i.sidecar && i.row.Port >= allowed.Min && i.row.Port <= allowed.Max {
-			return i.row.Port, nil
-		}
+	for _, i := range r.services {
 		taken[i.row.Port] = true
+		for _, p := range i.row.Ports {
+			taken[p.Port] = true
+		}
+	}
+	for _, port := range r.fileSidecarPorts {
+		taken[port] = true
 	}
 	for port := allowed.Min; port > 0 && port <= allowed.Max; port++ {
 		if !taken[port] {
@@ -121,6 +133,46 @@ func (r *registry) chooseSidecarPort(d *ServiceDefinition) (int, error) {
 		}
 	}
 	return 0, failure.Newf(failure.Invalid, "no port provided for sidecar_service and none left in the configured range [%d, %d]", allowed.Min, allowed.Max)
+}
+
+// saveFileSidecarPorts writes the ports of the sidecars in the configuration files to disk, and releases the ports of
+// those that the files no longer define. A sidecar that is not registered keeps the port that it had.
+func (s *storage) saveFileSidecarPorts(services []*ServiceDefinition) error {
+	s.writeMu.Lock()
+	defer s.writeMu.Unlock()
+	ports, changed := s.registry.updateFileSidecarPorts(services)
+	if !changed {
+		return nil
+	}
+	record, err := encodeRecord(keySidecarPorts, "", ports)
+	if err != nil {
+		return err
+	}
+	mark, err := s.disk.appendRecords([]journal.Record{record})
+	if err != nil {
+		return err
+	}
+	return s.disk.fsyncUpTo(mark, nil)
+}
+
+// updateFileSidecarPorts sets and returns fileSidecarPorts. It locks mu.
+func (r *registry) updateFileSidecarPorts(services []*ServiceDefinition) (ports map[string]int, changed bool) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	ports = map[string]int{}
+	for _, d := range services {
+		if d.sidecar == nil {
+			continue
+		}
+		if i := r.services[d.sidecar.ID]; i != nil && i.sidecar {
+			ports[d.sidecar.ID] = i.row.Port
+		} else if port, ok := r.fileSidecarPorts[d.sidecar.ID]; ok {
+			ports[d.sidecar.ID] = port
+		}
+	}
+	changed = !maps.Equal(ports, r.fileSidecarPorts)
+	r.fileSidecarPorts = ports
+	return ports, changed
 }
 
 // findSidecarOnSamePort returns the id of another sidecar with the same address and port, or "".

@@ -160,6 +160,39 @@ func TestRemovedWithSidecar(t *testing.T) {
 	}
 }
 
+func TestSidecarPortsSurviveRestart(t *testing.T) {
+	var log strings.Builder
+	dir := t.TempDir()
+	s := meshState(t, dir, &log)
+	define := func(name string) *local.ServiceDefinition {
+		return mustParseService(t, `{"name":"`+name+`","connect":{"sidecar_service":{}}}`)
+	}
+	load := func(restart bool, want string, names ...string) {
+		t.Helper()
+		if restart {
+			must(t, s.Close())
+			s = meshState(t, dir, &log)
+		}
+		var files []*local.ServiceDefinition
+		for _, name := range names {
+			files = append(files, define(name))
+		}
+		must(t, s.Reload(files, nil))
+		if got := strings.NewReplacer("a=0 ", "", "b=0 ", "", "c=0 ", "", "d=0 ", "").Replace(servicePorts(s)); got != want {
+			t.Errorf("files %v, restart %t: got %s, want %s", names, restart, got, want)
+		}
+	}
+	load(false, "c~=21000", "c")
+	load(true, "b~=21001 c~=21000", "b", "c")
+	must(t, s.DeregisterService("b", nil)) // its port stays reserved while a file defines it
+	must(t, s.RegisterService(define("d"), local.FromAPI, false, nil))
+	load(false, "b~=21001 c~=21000 d~=21002", "b", "c")
+	load(true, "b~=21001 c~=21000 d~=21002", "b", "c")
+	load(true, "a~=21001 c~=21000 d~=21002", "a", "c") // the port of a removed file is free
+	load(true, "a~=21001 c~=21000 d~=21002", "a", "c", "d")
+	load(true, "d~=21002", "d")
+}
+
 func TestOnlyNamesWarnAboutDNS(t *testing.T) {
 	for text, want := range map[string]bool{`{"name":"web","tags":["traefik.enable=true"]}`: false, `{"name":"a b"}`: true} {
 		var log strings.Builder
