@@ -35,8 +35,7 @@ func IsMaintenanceCheck(id string) bool {
 }
 
 // Check contains the fields with which the JSON of a health check begins in every response. The types that embed it add
-// the rest, which differs between the catalog, the agent and the change stream. They tag it bexpr:"-", so that filters
-// can select its fields, but not the embedded struct.
+// the rest, which differs between the catalog, the agent and the change stream.
 type Check struct {
 	Node        string
 	CheckID     string

@@ -53,18 +53,20 @@ type Service struct {
 	TaggedAddresses   map[string]api.Address `json:",omitempty"`
 	Weights           api.Weights
 	EnableTagOverride bool
-	Proxy             *Proxy             `json:",omitempty" bexpr:"-"`
+	Proxy             *Proxy             `json:",omitempty"`
 	Connect           *api.ConnectNative `json:",omitempty"`
-	Locality          *api.Locality      `json:",omitempty" bexpr:"-"`
+	Locality          *api.Locality      `json:",omitempty"`
 }
 
 // Check is a check of this node with its state. Its fields are those of the HTTP API.
 type Check struct {
-	api.Check   `bexpr:"-"`
+	api.Check
 	ExposedPort int
-	Definition  struct{} `bexpr:"-"`
-	CreateIndex uint64   `bexpr:"-"`
-	ModifyIndex uint64   `bexpr:"-"`
+	// PeerName is always empty. Filters can select it.
+	PeerName    string `json:",omitempty"`
+	Definition  struct{}
+	CreateIndex uint64
+	ModifyIndex uint64
 }
 
 // Source is the origin of a definition.

@@ -1,10 +1,10 @@
 // Package filter compiles the HTTP API's filter expressions (?filter=) for a row type.
 //
 // Compile reports all errors in an expression: invalid syntax, a selector that the row does not have, an operator that
-// its type does not support, a value that cannot be parsed. Matching cannot fail. Selectors are Go field names, or
-// those in the tag bexpr:"name"; a field with the tag bexpr:"-" cannot be selected. A missing map key or a nil pointer
-// counts as empty, and does not equal, contain or match any value. A list of structs matches if one of its elements
-// does.
+// its type does not support, a value that cannot be parsed. Matching cannot fail. Selectors are Go field names or JSON
+// names, or else those in the tag bexpr:"name"; fields of embedded structs are promoted as in JSON. A missing map key or
+// a nil pointer counts as empty, and does not equal, contain or match any value. A list of structs matches if one of
+// its elements does. Raw JSON, interfaces, bytes and times are evaluated as they appear in JSON.
 //
 // The package does not depend on row types or failure kinds. It uses only go-bexpr's grammar, because that library's
 // evaluator reports unknown selectors only when it evaluates a row.
@@ -15,6 +15,7 @@ package filter
 import (
 	"fmt"
 	"reflect"
+	"strings"
 
 	"github.com/hashicorp/go-bexpr/grammar"
 )
@@ -44,16 +45,36 @@ func Compile[Row any](expression string) (*Filter[Row], error) {
 }
 
 // CompileForTypeOf is like Compile for rows whose type is known only at run time: that of example, a pointer to a
-// struct. The returned function takes such pointers.
-func CompileForTypeOf(example any, expression string) (match func(row any) bool, err error) {
+// struct. The returned function takes such pointers, each with an Extra that has further selectable fields.
+func CompileForTypeOf[Extra any](example any, expression string) (match func(row any, extra Extra) bool, err error) {
 	if expression == "" {
-		return func(any) bool { return true }, nil
+		return func(any, Extra) bool { return true }, nil
 	}
-	selects, err := compileExpression(reflect.TypeOf(example).Elem(), expression)
+	merged := reflect.StructOf([]reflect.StructField{
+		{Name: "Row", Type: reflect.TypeOf(example), Tag: inlineTag},
+		{Name: "Extra", Type: reflect.TypeFor[Extra](), Tag: inlineTag},
+	})
+	selects, err := compileExpression(merged, expression)
 	if err != nil {
 		return nil, wrapCompileError(err)
 	}
-	return func(row any) bool { return selects(reflect.ValueOf(row).Elem()) }, nil
+	return func(row any, extra Extra) bool {
+		v := reflect.New(merged).Elem()
+		v.Field(0).Set(reflect.ValueOf(row))
+		v.Field(1).Set(reflect.ValueOf(extra))
+		return selects(v)
+	}, nil
+}
+
+// inlineTag marks a field that is treated as embedded.
+const inlineTag = `bexpr:",inline"`
+
+// Encoded is implemented by a pointer to a struct field that holds its value in encoded form, so that only the filters
+// that select it pay for decoding.
+type Encoded interface {
+	// Decoded returns a pointer to the value that selectors apply to. Its type is always the same, even for the zero
+	// receiver.
+	Decoded() any
 }
 
 func wrapCompileError(err error) error {
@@ -128,10 +149,10 @@ func compileMatch(row reflect.Type, e *grammar.MatchExpression) (predicate, erro
 	if err != nil {
 		return nil, err
 	}
-	p := selectorPath{selector: e.Selector.String(), absent: e.Operator.NotPresentDisposition(), leaf: func(t reflect.Type) (predicate, error) {
+	p := selectorPath{path: e.Selector.Path, absent: e.Operator.NotPresentDisposition(), leaf: func(t reflect.Type) (predicate, error) {
 		found, err := op(t)
 		if err != nil {
-			return nil, fmt.Errorf("selector %q: %w", e.Selector.String(), err)
+			return nil, describeOperatorError(e, err)
 		}
 		if !positive {
 			found = negate(found)
@@ -143,9 +164,9 @@ func compileMatch(row reflect.Type, e *grammar.MatchExpression) (predicate, erro
 
 // selectorPath is a selector together with the predicate for the value that it selects.
 type selectorPath struct {
-	selector string
-	absent   bool // the result if a part of the path is missing
-	leaf     func(t reflect.Type) (predicate, error)
+	path   []string
+	absent bool // the result if a part of the path is missing
+	leaf   func(t reflect.Type) (predicate, error)
 }
 
 func (p selectorPath) compileSegments(t reflect.Type, rest []string) (predicate, error) {
@@ -161,6 +182,15 @@ func (p selectorPath) compileSegments(t reflect.Type, rest []string) (predicate,
 			return inner(v.Elem())
 		}, nil
 	}
+	if isFreeForm(t) {
+		return p.compileFreeForm(rest), nil
+	}
+	if zero, ok := reflect.TypeAssert[Encoded](reflect.New(t)); ok {
+		inner, err := p.compileSegments(reflect.TypeOf(zero.Decoded()), rest)
+		return func(v reflect.Value) bool {
+			return inner(reflect.ValueOf(v.Addr().Interface().(Encoded).Decoded()))
+		}, err
+	}
 	if len(rest) == 0 {
 		return p.leaf(t)
 	}
@@ -172,40 +202,67 @@ func (p selectorPath) compileSegments(t reflect.Type, rest []string) (predicate,
 	case reflect.Slice:
 		return p.compileAnyElementMatch(t, rest)
 	default:
-		return nil, p.invalidSelectorError()
+		return nil, p.invalidSelectorError(rest)
 	}
 }
 
-func (p selectorPath) invalidSelectorError() error {
-	return fmt.Errorf("Selector %q is not valid", p.selector) //nolint:staticcheck // Consul's text
+// invalidSelectorError names the selector up to its first invalid segment, which is the first of rest.
+func (p selectorPath) invalidSelectorError(rest []string) error {
+	selector := strings.Join(p.path[:len(p.path)-len(rest)+1], ".")
+	return fmt.Errorf("Selector %q is not valid", selector) //nolint:staticcheck // Consul's text
 }
 
 func (p selectorPath) compileStructField(t reflect.Type, rest []string) (predicate, error) {
 	f, ok := lookupField(t, rest[0])
 	if !ok {
-		return nil, p.invalidSelectorError()
+		return nil, p.invalidSelectorError(rest)
 	}
 	inner, err := p.compileSegments(f.Type, rest[1:])
 	if err != nil {
 		return nil, err
 	}
-	return func(v reflect.Value) bool { return inner(v.FieldByIndex(f.Index)) }, nil
+	return func(v reflect.Value) bool {
+		field, err := v.FieldByIndexErr(f.Index)
+		if err != nil { // an embedded pointer is nil
+			return p.absent
+		}
+		return inner(field)
+	}, nil
 }
 
-// lookupField returns the field that a selector names.
+// lookupField returns the field that a selector names. Its Index starts at t.
 func lookupField(t reflect.Type, name string) (reflect.StructField, bool) {
+	var embedded []reflect.StructField
 	for f := range t.Fields() {
-		if f.IsExported() && name != "-" && f.Tag.Get("bexpr") == name {
+		tag := f.Tag.Get("bexpr")
+		jsonName, _, _ := strings.Cut(f.Tag.Get("json"), ",")
+		switch {
+		case f.Anonymous || f.Tag == inlineTag:
+			embedded = append(embedded, f)
+		case !f.IsExported() || name == "" || name == "-":
+		case tag == name, tag == "" && (f.Name == name || jsonName == name):
 			return f, true
 		}
 	}
-	f, ok := t.FieldByName(name)
-	return f, ok && f.IsExported() && f.Tag.Get("bexpr") == ""
+	for _, outer := range embedded {
+		inner := outer.Type
+		if inner.Kind() == reflect.Pointer {
+			inner = inner.Elem()
+		}
+		if inner.Kind() != reflect.Struct {
+			continue
+		}
+		if f, ok := lookupField(inner, name); ok {
+			f.Index = append([]int{outer.Index[0]}, f.Index...)
+			return f, true
+		}
+	}
+	return reflect.StructField{}, false
 }
 
 func (p selectorPath) compileMapLookup(t reflect.Type, rest []string) (predicate, error) {
 	if t.Key().Kind() != reflect.String {
-		return nil, p.invalidSelectorError()
+		return nil, p.invalidSelectorError(rest)
 	}
 	inner, err := p.compileSegments(t.Elem(), rest[1:])
 	if err != nil {

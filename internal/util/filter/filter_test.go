@@ -1,8 +1,10 @@
 package filter_test
 
 import (
+	"encoding/json"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/ctl-sh/ctl/internal/util/filter"
 )
@@ -93,15 +95,16 @@ func TestCompileRejects(t *testing.T) {
 	for _, c := range []struct{ name, expression, text string }{
 		{"unknown selector", `Nope == 1`, `Selector "Nope" is not valid`},
 		{"unknown selector that need not be evaluated", `Name == x or Nope == 1`, `Selector "Nope" is not valid`},
+		{"unknown first segment", `Nope.Mode == 1`, `Selector "Nope" is not valid`},
 		{"field of a string", `Name.Length == 1`, `Selector "Name.Length" is not valid`},
 		{"excluded by its tag", `Index == 1`, `Selector "Index" is not valid`},
 		{"unexported", `hidden == x`, `Selector "hidden" is not valid`},
-		{"value that is not a number", `Port == web`, "invalid syntax"},
+		{"value that is not a number", `Port == web`, `Failed to coerce value "web" for selector "Port"`},
 		{"number out of the type's range", `Size == 70000`, "out of range"},
-		{"comparison of a list", `Tags == a`, "cannot be compared"},
-		{"search in a number", `1 in Port`, `"contains" cannot be used with type`},
-		{"emptiness of a boolean", `Up is empty`, `"is empty" cannot be used with type`},
-		{"regular expression for a number", `Port matches 8`, `"matches" cannot be used with type`},
+		{"comparison of a list", `Tags == a`, `Invalid match operator "Equal" for selector "Tags"`},
+		{"search in a number", `1 in Port`, `Invalid match operator "In" for selector "Port"`},
+		{"emptiness of a boolean", `Up is empty`, `Invalid match operator "Is Empty"`},
+		{"regular expression for a number", `Port matches 8`, `Invalid match operator "Matches"`},
 		{"bad pattern", `Name matches "("`, "missing closing"},
 		{"quantifier", `any Tags as t { t == a }`, "not supported"},
 		{"nil", `Proxy is nil`, "not supported"},
@@ -128,4 +131,49 @@ func FuzzCompile(f *testing.F) {
 			filter.Match(&row{Checks: []*check{nil, {}}})
 		}
 	})
+}
+
+// encodedPort counts how often it is decoded.
+type encodedPort struct{ port, decodes int }
+
+func (e *encodedPort) Decoded() any {
+	e.decodes++
+	return &struct{ Port int }{e.port}
+}
+
+func TestMatchByJSON(t *testing.T) {
+	type service struct{ Service string }
+	type Embedded struct{ service }
+	type outer struct {
+		*Embedded
+		Renamed string `json:"other,omitempty"`
+		Raw     json.RawMessage
+		Any     map[string]any
+		Hash    []byte
+		At      *time.Time
+		Lazy    encodedPort
+	}
+	at := time.Date(2020, 1, 2, 3, 4, 5, 0, time.UTC)
+	full := &outer{
+		Embedded: &Embedded{service{"web"}},
+		Renamed:  "x",
+		Raw:      json.RawMessage(`{"n":12345678901234567890,"on":true,"list":[1,"a"],"objects":[{"k":"v"}]}`),
+		Any:      map[string]any{"a": map[string]any{"b": 1.5}},
+		Hash:     []byte("a"),
+		At:       &at,
+		Lazy:     encodedPort{port: 80},
+	}
+	for _, expression := range []string{
+		`Service == web`, `other == x`, `Renamed == x`, `Raw.n == 12345678901234567890`, `Raw.on == true`, `1 in Raw.list`,
+		`Raw.objects.k == v`, `on in Raw`, `Raw is not empty`, `Raw.objects.k matches "^v"`, `Any.a.b == 1.5`, `Hash == "YQ=="`,
+		`At == "2020-01-02T03:04:05Z"`, `Raw.on == true and Raw.on.x != 1 and not Raw.list == 1`, `Lazy.Port == 80`,
+	} {
+		f, err := filter.Compile[outer](expression)
+		if err != nil || !f.Match(full) || f.Match(&outer{}) {
+			t.Errorf("%s: got error %v or the wrong rows, want only the full row", expression, err)
+		}
+	}
+	if full.Lazy.decodes != 1 {
+		t.Errorf("Lazy was decoded %d times, want once", full.Lazy.decodes)
+	}
 }

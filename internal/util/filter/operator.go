@@ -1,6 +1,7 @@
 package filter
 
 import (
+	"errors"
 	"fmt"
 	"reflect"
 	"regexp"
@@ -12,6 +13,19 @@ import (
 
 // operator returns the predicate for values of type t, or an error if t does not support the operator.
 type operator func(t reflect.Type) (predicate, error)
+
+var errWrongType = errors.New("the operator does not support the type")
+
+// describeOperatorError returns Consul's error for a match whose operator failed with err.
+func describeOperatorError(e *grammar.MatchExpression, err error) error {
+	if !errors.Is(err, errWrongType) {
+		//nolint:staticcheck // Consul's text
+		return fmt.Errorf("Failed to coerce value %q for selector %q: %w", e.Value.Raw, e.Selector.String(), err)
+	}
+	name := strings.Replace(e.Operator.String(), "Contains", "In", 1)
+	//nolint:staticcheck // Consul's text
+	return fmt.Errorf("Invalid match operator %q for selector %q", name, e.Selector.String())
+}
 
 // resolveOperator returns the operator of a match. positive is false if the match negates it.
 func resolveOperator(e *grammar.MatchExpression) (op operator, positive bool, err error) {
@@ -55,7 +69,7 @@ func equalOperator(raw string) operator {
 			want, err := strconv.ParseFloat(raw, t.Bits())
 			return func(v reflect.Value) bool { return v.Float() == want }, err
 		default:
-			return nil, fmt.Errorf("values of type %s cannot be compared", t.Kind())
+			return nil, errWrongType
 		}
 	}
 }
@@ -83,7 +97,7 @@ func containsOperator(raw string) operator {
 				return false
 			}, nil
 		default:
-			return nil, fmt.Errorf("\"in\" and \"contains\" cannot be used with type %s", t.Kind())
+			return nil, errWrongType
 		}
 	}
 }
@@ -93,18 +107,18 @@ func compileIsEmpty(t reflect.Type) (predicate, error) {
 	case reflect.String, reflect.Map, reflect.Slice:
 		return func(v reflect.Value) bool { return v.Len() == 0 }, nil
 	default:
-		return nil, fmt.Errorf("\"is empty\" cannot be used with type %s", t.Kind())
+		return nil, errWrongType
 	}
 }
 
 func regexpOperator(raw string) (operator, error) {
 	re, err := regexp.Compile(raw)
 	if err != nil {
-		return nil, err
+		return nil, fmt.Errorf("Failed to compile regular expression %q: %w", raw, err) //nolint:staticcheck // Consul's text
 	}
 	return func(t reflect.Type) (predicate, error) {
 		if t.Kind() != reflect.String {
-			return nil, fmt.Errorf("\"matches\" cannot be used with type %s", t.Kind())
+			return nil, errWrongType
 		}
 		return func(v reflect.Value) bool { return re.MatchString(v.String()) }, nil
 	}, nil

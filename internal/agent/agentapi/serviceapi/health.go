@@ -20,6 +20,8 @@ type agentService struct {
 	Proxy       *agentProxy `json:",omitempty"`
 	ContentHash string      `json:",omitempty"`
 	Datacenter  string
+	// PeerName is always empty. Filters can select it.
+	PeerName string `json:",omitempty"`
 }
 
 func (a *API) toAgentService(s *local.Service) *agentService {

@@ -274,14 +274,14 @@ func compileFilterAndResolveToken[Row any](ctx context.Context, a *API, r *httpa
 }
 
 func (a *API) handleListServices(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
-	filter, auth, err := compileFilterAndResolveToken[local.Service](ctx, a, r)
+	filter, auth, err := compileFilterAndResolveToken[agentService](ctx, a, r)
 	if err != nil {
 		return nil, err
 	}
 	body := map[string]*agentService{}
 	for id, s := range a.State.Services() {
-		if r.Visible(auth.Allow(authz.Service, s.Service, authz.Read)) && filter.Match(s) {
-			body[id] = a.toAgentService(s)
+		if row := a.toAgentService(s); r.Visible(auth.Allow(authz.Service, s.Service, authz.Read)) && filter.Match(row) {
+			body[id] = row
 		}
 	}
 	return &httpapi.Response{Body: body}, nil

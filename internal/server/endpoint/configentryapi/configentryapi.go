@@ -314,14 +314,14 @@ func compileEntryFilter(kind string, rows []*configentry.Row, expression string)
 		}
 		kinds = slices.Compact(kinds)
 	}
-	byKind := map[string]func(any) bool{}
+	byKind := map[string]func(any, entryVersion) bool{}
 	var failed error
 	for _, k := range kinds {
 		e, err := entry.New(k)
 		if err != nil {
 			continue // a newer version wrote it
 		}
-		matches, err := filter.CompileForTypeOf(e, expression)
+		matches, err := filter.CompileForTypeOf[entryVersion](e, expression)
 		if err != nil {
 			failed = failure.Wrap(failure.Invalid, err)
 			continue
@@ -334,16 +334,23 @@ func compileEntryFilter(kind string, rows []*configentry.Row, expression string)
 	return func(row *configentry.Row) bool {
 		matches := byKind[row.Kind]
 		e, err := row.Entry()
-		return matches != nil && err == nil && matches(e)
+		return matches != nil && err == nil && matches(e, newEntryVersion(row))
 	}, nil
+}
+
+// entryVersion has the fields that a response adds to the stored JSON of an entry.
+type entryVersion struct{ Hash, CreateIndex, ModifyIndex uint64 }
+
+func newEntryVersion(row *configentry.Row) entryVersion {
+	h := fnv.New64a()
+	_, _ = h.Write(row.JSON)
+	return entryVersion{h.Sum64(), row.CreateIndex, row.ModifyIndex}
 }
 
 // appendEntryJSON appends the JSON of an entry with its hash and indexes.
 func appendEntryJSON(dst []byte, row *configentry.Row) []byte {
-	h := fnv.New64a()
-	_, _ = h.Write(row.JSON)
 	dst = append(dst, row.JSON[:len(row.JSON)-1]...)
-	dst = strconv.AppendUint(append(dst, `,"Hash":`...), h.Sum64(), 10)
+	dst = strconv.AppendUint(append(dst, `,"Hash":`...), newEntryVersion(row).Hash, 10)
 	dst = strconv.AppendUint(append(dst, `,"CreateIndex":`...), row.CreateIndex, 10)
 	dst = strconv.AppendUint(append(dst, `,"ModifyIndex":`...), row.ModifyIndex, 10)
 	return append(dst, '}')

@@ -162,12 +162,20 @@ func (a *intentionAPI) queryIntentions(ctx context.Context, o query.Options, get
 	return list, meta, err
 }
 
+// filteredIntention has the fields that filters can select. Those that it adds are always empty.
+type filteredIntention struct {
+	*intention.Intention
+	SourcePartition      string
+	SourceSamenessGroup  string
+	DestinationPartition string
+}
+
 func (a *intentionAPI) handleListIntentions(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
 	auth, err := a.Authz.Resolve(ctx, r.Options.Token)
 	if err != nil {
 		return nil, err
 	}
-	matches, err := filter.Compile[intention.Intention](r.Query.Get("filter"))
+	matches, err := filter.Compile[filteredIntention](r.Query.Get("filter"))
 	if err != nil {
 		return nil, failure.Wrap(failure.Invalid, err)
 	}
@@ -184,7 +192,8 @@ func (a *intentionAPI) handleListIntentions(ctx context.Context, r *httpapi.Requ
 	}
 	list := make([]intention.Intention, 0, len(found))
 	for i := range found {
-		if r.Visible(authz.CanReadIntention(auth, found[i].SourceName, found[i].DestinationName)) && matches.Match(&found[i]) {
+		if r.Visible(authz.CanReadIntention(auth, found[i].SourceName, found[i].DestinationName)) &&
+			matches.Match(&filteredIntention{Intention: &found[i]}) {
 			list = append(list, found[i])
 		}
 	}
