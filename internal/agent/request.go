@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"net/url"
+	"strings"
 	"time"
 
 	"github.com/ctl-sh/ctl/internal/api/client"
@@ -36,8 +37,8 @@ func (a *Agent) apiWithCallerToken() client.Transport {
 func (a *Agent) AwaitCluster(ctx context.Context) bool {
 	rt := a.rt.Load()
 	done := a.watchPathUntil(ctx, "/v1/catalog/node/"+url.PathEscape(rt.NodeName), func(body []byte) bool {
-		var node *struct{}
-		return json.Unmarshal(body, &node) == nil && node != nil
+		var found struct{ Node struct{ Node string } }
+		return json.Unmarshal(body, &found) == nil && strings.EqualFold(found.Node.Node, rt.NodeName)
 	})
 	if !done || !rt.Connect.Enabled {
 		return done

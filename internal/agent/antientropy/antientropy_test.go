@@ -127,7 +127,7 @@ func (c *fakeCatalog) handleWrite(path string, body []byte) (int, http.Header, [
 	what := "register"
 	if c.node == nil || !m.SkipNodeUpdate {
 		what += " node"
-		c.node = &local.RemoteNode{ID: m.ID, Address: m.Address, TaggedAddresses: m.TaggedAddresses, Meta: m.NodeMeta}
+		c.node = &local.RemoteNode{ID: m.ID, Node: m.Node, Address: m.Address, TaggedAddresses: m.TaggedAddresses, Meta: m.NodeMeta}
 	}
 	if m.Service != nil {
 		if m.Service.ID == c.rejectID {
@@ -288,7 +288,7 @@ func TestFullSyncCorrects(t *testing.T) {
 			c.checks["serfHealth"] = &local.Check{Check: api.Check{CheckID: "serfHealth"}}
 			c.checks["of-stray"] = &local.Check{Check: api.Check{CheckID: "of-stray", ServiceID: "stray"}}
 			c.checks["alone"] = &local.Check{Check: api.Check{CheckID: "alone"}}
-			c.node = &local.RemoteNode{ID: "id-1", Address: "10.0.0.1", Meta: map[string]string{"x": "y"}}
+			c.node = &local.RemoteNode{ID: "id-1", Node: "n1", Address: "10.0.0.1", Meta: map[string]string{"x": "y"}}
 		})
 		time.Sleep(2 * time.Minute)
 		w.expectWrites(t, "deregister alone", "deregister stray", "register node", "register web")
@@ -414,7 +414,7 @@ func TestNodeOfAnotherAgent(t *testing.T) {
 			w.expectWrites(t, "register node")
 			w.catalog.withLock(func() {
 				w.catalog.member = c.member
-				w.catalog.node = &local.RemoteNode{ID: "id-2", Address: "10.0.0.2"}
+				w.catalog.node = &local.RemoteNode{ID: "id-2", Node: "n1", Address: "10.0.0.2"}
 				w.catalog.services = map[string]*local.Service{"theirs": {ID: "theirs", Service: "theirs"}}
 			})
 			w.syncer.Recheck()
@@ -432,6 +432,20 @@ func TestNodeOfAnotherAgent(t *testing.T) {
 			wantAgentBlocked(t, w.state, "")
 		})
 	}
+}
+
+// TestNodeFoundByIDPrefixIsIgnored lets the catalog return another node, as it does if that node's ID starts with this
+// agent's name.
+func TestNodeFoundByIDPrefixIsIgnored(t *testing.T) {
+	runWithFakeCatalog(t, func(t *testing.T, w *fixture) {
+		w.expectWrites(t, "register node")
+		w.catalog.withLock(func() {
+			w.catalog.node = &local.RemoteNode{ID: "id-2", Node: "other", Address: "10.0.0.2"}
+			w.catalog.services = map[string]*local.Service{"theirs": {ID: "theirs", Service: "theirs"}}
+		})
+		w.syncer.Recheck()
+		w.expectWrites(t, "register node")
+	})
 }
 
 func TestServerTrigger(t *testing.T) {

@@ -44,7 +44,7 @@ func BenchmarkIdleSync(b *testing.B) {
 			b.Fatal(err)
 		}
 	}
-	node := map[string]any{"Node": local.RemoteNode{ID: "id", Address: "a"}, "Services": state.Services()}
+	node := map[string]any{"Node": local.RemoteNode{ID: "id", Node: "n1", Address: "a"}, "Services": state.Services()}
 	list := []*local.Check{}
 	for _, c := range state.Checks() {
 		list = append(list, c)

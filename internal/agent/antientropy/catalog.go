@@ -58,7 +58,8 @@ func (s *Syncer) decodeNodeAndFetchRemovals(ctx context.Context, a nodeResponses
 	if err := json.Unmarshal(a.services, &node); err != nil {
 		return nil, fmt.Errorf("read this node's services: %w", err)
 	}
-	if node != nil {
+	// The catalog also finds nodes by ID prefix, which a name such as "db" can be.
+	if node != nil && (node.Node == nil || strings.EqualFold(node.Node.Node, s.state.Node().Name)) {
 		remote.Node = node.Node
 		for _, svc := range node.Services {
 			remote.Services = append(remote.Services, svc)

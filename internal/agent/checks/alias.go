@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"net/url"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/ctl-sh/ctl/internal/api"
@@ -77,12 +78,13 @@ func (r *Runner) newRemoteAliasProbe(d *Definition) probe {
 
 // catalogNode holds the services in a node's catalog entry. It is nil if the node is not in the catalog.
 type catalogNode struct {
+	Node     struct{ Node string }
 	Services map[string]struct{}
 }
 
 // notFoundOutput returns the output of an alias whose node or service does not exist, or "" if both exist.
 func (n *catalogNode) notFoundOutput(d *Definition) string {
-	if n == nil {
+	if n == nil || !strings.EqualFold(n.Node.Node, d.AliasNode) { // the catalog also finds nodes by ID prefix
 		return NodeNotFoundOutput(d.AliasNode)
 	}
 	if _, ok := n.Services[d.AliasService]; !ok && d.AliasService != "" {

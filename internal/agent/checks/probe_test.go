@@ -305,14 +305,14 @@ type fakeCatalog struct {
 func (s *fakeCatalog) Do(_ context.Context, _, path string, query url.Values, _ []byte) (int, http.Header, []byte, error) {
 	s.requests = append(s.requests, path+" "+cmp.Or(query.Get("index"), "0"))
 	responses := map[string]string{
-		"/v1/health/node/n2": `[{"Name":"node","Status":"passing"},{"Name":"other","Status":"critical","ServiceID":"db"}]`, "/v1/catalog/node/n2": `{"Services":{"db":{}}}`,
+		"/v1/health/node/n2": `[{"Name":"node","Status":"passing"},{"Name":"other","Status":"critical","ServiceID":"db"}]`, "/v1/catalog/node/n2": `{"Node":{"Node":"n2"},"Services":{"db":{}}}`,
 	}
 	switch {
 	case !s.hasNode:
 		responses = map[string]string{"/v1/health/node/n2": `[]`, "/v1/catalog/node/n2": `null`}
 	case s.web:
 		responses["/v1/health/node/n2"] = `[{"Name":"mine","Status":"warning","ServiceID":"web"},{"Name":"other","Status":"critical","ServiceID":"db"}]`
-		responses["/v1/catalog/node/n2"] = `{"Services":{"db":{},"web":{}}}`
+		responses["/v1/catalog/node/n2"] = `{"Node":{"Node":"n2"},"Services":{"db":{},"web":{}}}`
 	}
 	index := map[string]string{"/v1/health/node/n2": "7", "/v1/catalog/node/n2": "8"}
 	return 200, http.Header{"X-Consul-Index": {index[path]}}, []byte(responses[path]), s.fail

@@ -30,7 +30,7 @@ type Remote struct {
 
 // RemoteNode is the node in the catalog.
 type RemoteNode struct {
-	ID, Address           string
+	ID, Node, Address     string
 	TaggedAddresses, Meta map[string]string
 }
 

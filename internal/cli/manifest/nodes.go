@@ -8,6 +8,7 @@ import (
 	"maps"
 	"net/http"
 	"slices"
+	"strings"
 
 	consulapi "github.com/hashicorp/consul/api"
 
@@ -77,6 +78,9 @@ func (externalNodeKind) readNode(ctx context.Context, a Agent, name string) (*ca
 	}
 	if ok, err := getJSONIfExists(ctx, a, "/v1/catalog/node/"+name, &found); !ok || found == nil || found.Node == nil {
 		return nil, err
+	}
+	if !strings.EqualFold(found.Node.Node, name) { // the catalog also finds nodes by ID prefix
+		return nil, nil
 	}
 	var checks []checkJSON
 	if err := sendJSON(ctx, a, http.MethodGet, "/v1/health/node/"+name, nil, nil, &checks); err != nil {

@@ -321,7 +321,8 @@ func (i *aclRollout) ensureAgentPolicy(ctx context.Context, node string, q *cons
 	if err != nil {
 		return "", cli.Failf("Error listing the services on node %s: %w", node, err)
 	}
-	if services != nil {
+	// The catalog also finds nodes by ID prefix, which a name such as "db" can be.
+	if services != nil && services.Node != nil && strings.EqualFold(services.Node.Node, node) {
 		for _, s := range services.Services {
 			if s.Service != api.ConsulService { // registered by servers
 				rules = append(rules, fmt.Sprintf("service %q { policy = \"write\" }", s.Service))

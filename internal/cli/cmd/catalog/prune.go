@@ -210,7 +210,7 @@ func (o *pruneOptions) fillNodeServices(ctx context.Context, list []*pruneCandid
 		if l.ServiceID != "" {
 			continue
 		}
-		node, _, err := client.Catalog().Node(l.Node, o.conn.QueryOptions(ctx))
+		node, err := cli.NodeByName(client, l.Node, o.conn.QueryOptions(ctx))
 		if err != nil {
 			return cli.Failf("Error reading node %s: %w", l.Node, err)
 		}

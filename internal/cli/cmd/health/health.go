@@ -212,7 +212,7 @@ func fetchNodeChecks(client *api.Client, name string, q *api.QueryOptions) (api.
 	if err == nil && len(checks) == 0 && q.WaitIndex == 0 {
 		// A node may have no checks: only the catalog shows whether it exists.
 		var node *api.CatalogNode
-		if node, _, err = client.Catalog().Node(name, q); err == nil && node == nil {
+		if node, err = cli.NodeByName(client, name, q); err == nil && node == nil {
 			return nil, nil, cli.FailKindf(failure.NotFound, "Node %q not found. Run `ctl catalog nodes` to list all nodes.", name)
 		}
 	}

@@ -194,7 +194,7 @@ func (s *summary) fetchServiceCounts(client *consulapi.Client, q *consulapi.Quer
 		}
 	}
 	for name, list := range byNode {
-		node, _, err := client.Catalog().Node(name, q)
+		node, err := cli.NodeByName(client, name, q)
 		if err != nil {
 			return err
 		}

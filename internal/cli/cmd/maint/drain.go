@@ -200,7 +200,7 @@ func (d *drainOptions) fetchNodeCheck(ctx context.Context, client *consulapi.Cli
 // findNodeAndAgents returns a node, the queried agent and the node's agent, which may be the same. nodeAgent is nil if
 // no agent runs on the node and maintenance is being disabled, which works without one.
 func (d *drainOptions) findNodeAndAgents(ctx context.Context, client *consulapi.Client, nodeName string) (node *consulapi.CatalogNode, queried, nodeAgent *agentconn.Agent, err error) {
-	if node, _, err = client.Catalog().Node(nodeName, d.conn.QueryOptions(ctx)); err != nil {
+	if node, err = cli.NodeByName(client, nodeName, d.conn.QueryOptions(ctx)); err != nil {
 		return nil, nil, nil, cli.Failf("Error reading node %q: %w", nodeName, err)
 	}
 	if node == nil {

@@ -281,7 +281,7 @@ func deregisterFromCatalog(cmd *cobra.Command, conn *cli.Conn, change *cli.Chang
 	if err != nil {
 		return err
 	}
-	catalogNode, _, err := client.Catalog().Node(node, conn.QueryOptions(cmd.Context()))
+	catalogNode, err := cli.NodeByName(client, node, conn.QueryOptions(cmd.Context()))
 	switch {
 	case err != nil:
 		return cli.Failf("Error deregistering service %q: %w", id, err)
