@@ -114,12 +114,21 @@ func (s *Service) equal(o *Service) bool {
 		(s.Locality == o.Locality || s.Locality != nil && o.Locality != nil && *s.Locality == *o.Locality)
 }
 
-// equal compares the JSON semantically, ignoring the order of its fields.
+// equal compares the JSON semantically. It ignores the order of fields, and the empty objects that the catalog omits.
 func (p *Proxy) equal(o *Proxy) bool { return reflect.DeepEqual(p.toGenericJSON(), o.toGenericJSON()) }
 
 func (p *Proxy) toGenericJSON() (v any) {
 	if b, err := json.Marshal(p); err == nil {
 		_ = json.Unmarshal(b, &v) // cannot fail after Marshal
+	}
+	settings, _ := v.(map[string]any)
+	upstreams, _ := settings["Upstreams"].([]any)
+	for _, element := range append(upstreams, v) {
+		fields, _ := element.(map[string]any)
+		maps.DeleteFunc(fields, func(_ string, value any) bool {
+			object, ok := value.(map[string]any)
+			return value == nil || ok && len(object) == 0
+		})
 	}
 	return v
 }

@@ -1,6 +1,7 @@
 package catalog
 
 import (
+	"cmp"
 	"strings"
 
 	"github.com/ctl-sh/ctl/internal/api"
@@ -42,8 +43,6 @@ func (s *Service) normalize(node string) error {
 		return failure.New(failure.Invalid, "Service names and IDs must not contain null bytes")
 	case s.Address == "0.0.0.0" || s.Address == "::" || s.Address == "[::]":
 		return failure.New(failure.Invalid, "Invalid service address")
-	case s.Port < 0 || s.Port > 65535:
-		return failure.Newf(failure.Invalid, "Invalid service port %d", s.Port)
 	case s.Kind == api.KindConnectProxy && s.Destination == "":
 		return failure.New(failure.Invalid, "Proxy.DestinationServiceName must be non-empty for Connect proxy services")
 	}
@@ -59,7 +58,8 @@ func (s *Service) normalize(node string) error {
 
 func (c *Check) normalize(node string) error {
 	if c.Node != "" && !strings.EqualFold(c.Node, node) {
-		return failure.Newf(failure.Invalid, "check node %q does not match node %q", c.Node, node)
+		return failure.Newf(failure.Invalid, "Node '%s' for check '%s' doesn't match register request node '%s'",
+			c.Node, cmp.Or(c.CheckID, c.Name), node)
 	}
 	c.Node = node
 	if c.CheckID == "" {

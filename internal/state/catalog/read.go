@@ -78,7 +78,7 @@ func ServiceChecks(ws store.WatchSet, tx *store.Txn, service string) ([]*Check, 
 	return checks, res, err
 }
 
-// ChecksInState returns the checks with the status, or all of them for "any".
+// ChecksInState returns the checks with the status, ignoring case, or all of them for "any".
 func ChecksInState(ws store.WatchSet, tx *store.Txn, status string) ([]*Check, query.Result, error) {
 	checks, err := listRows[Check](ws, tx, TableChecks)
 	res := query.Result{Index: store.MaxIndex(tx, TableChecks), Found: true}
@@ -87,7 +87,7 @@ func ChecksInState(ws store.WatchSet, tx *store.Txn, status string) ([]*Check, q
 	}
 	var matching []*Check
 	for _, c := range checks {
-		if c.Status == status {
+		if strings.EqualFold(c.Status, status) {
 			matching = append(matching, c)
 		}
 	}
@@ -207,6 +207,19 @@ func InstanceHealths(tx *store.Txn, t Target) ([]Health, error) {
 	if err != nil {
 		return nil, err
 	}
+	return addChecks(tx, instances)
+}
+
+// AllInstanceHealths is like InstanceHealths for the instances of all services.
+func AllInstanceHealths(tx *store.Txn) ([]Health, error) {
+	instances, _, err := AllInstances(nil, tx)
+	if err != nil {
+		return nil, err
+	}
+	return addChecks(tx, instances)
+}
+
+func addChecks(tx *store.Txn, instances []Instance) ([]Health, error) {
 	healths := make([]Health, len(instances))
 	for i, in := range instances {
 		nodeChecks, err := instanceOrNodeChecks(tx, in.Service.Node, "")

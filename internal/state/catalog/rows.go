@@ -11,19 +11,21 @@ type Node struct {
 	Address    string `msg:"a"`
 	Datacenter string `msg:"dc,omitempty"`
 	// PeerName is the cluster from which the node was imported. Nodes in the catalog have none.
-	PeerName        string `msg:"-" json:",omitempty"`
+	PeerName string `msg:"-" json:",omitempty"`
+	// Partition is always empty. Filters can select it.
+	Partition       string `msg:"-" json:",omitempty"`
 	TaggedAddresses Labels `msg:"ta"`
 	Meta            Labels `msg:"me"`
 	// Locality is nil if unknown.
-	Locality    *Locality `msg:"lo,omitempty" json:",omitempty" bexpr:"-"`
+	Locality    *Locality `msg:"lo,omitempty" json:",omitempty"`
 	CreateIndex uint64    `msg:"c"`
 	ModifyIndex uint64    `msg:"m"`
 }
 
 // Locality is the location of a node or an instance, for clients that prefer nearby ones.
 type Locality struct {
-	Region string `msg:"r"`
-	Zone   string `msg:"z"`
+	Region string `msg:"r" json:",omitempty"`
+	Zone   string `msg:"z" json:",omitempty"`
 }
 
 // Weights are the weights of an instance in DNS responses, by health.

@@ -72,7 +72,9 @@ func LinkedServices(ws store.WatchSet, tx *store.Txn, gateway string) ([]Link, q
 		}
 		links = append(links, entryLinks...)
 	}
-	slices.SortStableFunc(links, func(a, b Link) int { return cmp.Or(strings.Compare(a.Service, b.Service), cmp.Compare(a.Port, b.Port)) })
+	slices.SortStableFunc(links, func(a, b Link) int {
+		return cmp.Or(strings.Compare(strings.ToLower(a.Service), strings.ToLower(b.Service)), cmp.Compare(a.Port, b.Port))
+	})
 	return links, query.Result{Index: r.index, Found: len(links) > 0}, nil
 }
 

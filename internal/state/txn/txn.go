@@ -453,6 +453,9 @@ func (o *Op) registerObject(tx *store.WriteTxn, now int64) error {
 			return invalidf("Missing service registration")
 		}
 	}
+	if o.On == Service && !o.Service.IsPortInRange() { // the log can contain operations that failed for this reason
+		return invalidf("Invalid service port %d", o.Service.Port)
+	}
 	return catalog.Register(tx, &r)
 }
 

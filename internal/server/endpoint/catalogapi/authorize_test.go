@@ -32,7 +32,7 @@ func newTenantCatalog(t *testing.T, rules string) (*setup, *store.DB) {
 			"Checks":[{"CheckID":"of-x","ServiceID":"x"},{"CheckID":"disk"}]}`,
 		`{"Node":"n1","SkipNodeUpdate":true,"Service":{"Service":"web"},"Check":{"CheckID":"of-web","ServiceID":"web"}}`,
 		`{"Node":"n1","SkipNodeUpdate":true,
-			"Service":{"Kind":"connect-proxy","Service":"web-proxy","Proxy":{"DestinationServiceName":"secret"}}}`)
+			"Service":{"Kind":"connect-proxy","Service":"web-proxy","Port":1,"Proxy":{"DestinationServiceName":"secret"}}}`)
 	a.Authz = &rulestest.Policy{Rules: rules}
 	return a, db
 }
@@ -76,8 +76,8 @@ func TestPermissionsDependOnEffects(t *testing.T) {
 		{"a conflict without permissions", "", "register?node-id=" + victimID, registrationOnN1(`"Service":{"Service":"web"}`), 403},
 		{"a conflict on removal", "", "deregister?node-id=" + victimID, `{"Node":"n1"}`, 403},
 		{"a conflict without node:read", tenantRules, "register?node-id=" + victimID, registrationOnN1(`"Service":{"Service":"web"}`), 409},
-		{"two spellings of the destination", tenantRules, "register", registrationOnN1(`"Service":{"Kind":"connect-proxy","Service":"web2",
-			"Proxy":{"destinationservicename":"db","DestinationServiceName":"web"}}`), 400},
+		{"two spellings of the destination", tenantRules, "register", registrationOnN1(`"Service":{"Kind":"connect-proxy","Service":"web2","Port":1,
+			"Proxy":{"DestinationServiceName":"web","destinationservicename":"db"}}`), 403},
 		{"too many checks", tenantRules, "register", registrationOnN1(`"Checks":[` + strings.Repeat(`{},`, 2048) + `{}]`), 413},
 	} {
 		t.Run(tt.name, func(t *testing.T) {

@@ -1,8 +1,9 @@
-// Package catalogapi serves /v1/catalog and /v1/health: the routes that register and list nodes, services and checks.
+// Package catalogapi serves /v1/catalog, /v1/health and /v1/internal/ui: the routes that register and list nodes,
+// services and checks.
 //
 // It decodes requests, checks permissions, filters rows and converts them to the public API format; the tables and
 // commands are in package catalog. Rows that a token cannot read are silently omitted, and a hidden or missing node is
-// returned as null with status 200, because clients rely on both. Lists are never null.
+// returned as null with status 200, because clients rely on both. Lists of rows are empty rather than null.
 //
 // The service "consul" is reserved: the leader registers it for each server. Registering or deregistering it over HTTP
 // is rejected with status 400.
@@ -176,7 +177,7 @@ func CanReadImported(auth authz.Authorizer) bool {
 }
 
 func (a *catalogAPI) handleListNodes(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
-	sel, err := newRequestFilter[nodeFields](ctx, a, r)
+	sel, err := newRequestFilter[catalog.Node](ctx, a, r)
 	if err != nil {
 		return nil, err
 	}
@@ -191,7 +192,7 @@ func (a *catalogAPI) handleListNodes(ctx context.Context, r *httpapi.Request) (*
 	}, func() (any, error) {
 		metaFilter := parseNodeMetaFilter(r)
 		rows := filterRows(nodes, func(n *catalog.Node) bool {
-			return sel.canReadNode(n.Node) && metaFilter.matchesNode(n) && sel.filter.Match((*nodeFields)(n))
+			return sel.canReadNode(n.Node) && metaFilter.matchesNode(n) && sel.filter.Match(n)
 		})
 		if r.NeedsWANAddresses(a.Datacenter) {
 			for i := range rows {
@@ -221,7 +222,7 @@ func (a *catalogAPI) readNodeServices(ctx context.Context, r *httpapi.Request) (
 			node, services, res, err = a.ImportedNode(ws, tx, r.Query.Get("peer"), name)
 			return res, err
 		}
-		if node, services, res, err = catalog.NodeServices(ws, tx, name); err == nil && shouldMergeCentralConfig(r, a.Mesh) {
+		if node, services, res, err = catalog.NodeServicesByNameOrID(ws, tx, name); err == nil && shouldMergeCentralConfig(r, a.Mesh) {
 			err = mergeProxyConfigs(ws, tx, a.Mesh, services, &res)
 		}
 		return res, err
@@ -230,7 +231,10 @@ func (a *catalogAPI) readNodeServices(ctx context.Context, r *httpapi.Request) (
 		return nil, nil, &meta, err
 	}
 	useWAN := r.NeedsWANAddresses(a.Datacenter)
-	rows := make([]*nodeService, 0, len(services))
+	var rows []*nodeService
+	if len(services) > 0 || sel.filter != nil { // otherwise Consul returns null
+		rows = make([]*nodeService, 0, len(services))
+	}
 	for _, s := range services {
 		row := newNodeService(s)
 		row.PeerName = node.PeerName

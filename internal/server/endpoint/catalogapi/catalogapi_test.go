@@ -124,7 +124,7 @@ func TestRoutes(t *testing.T) {
 		{"checks of a peer", "/v1/health/state/any?peer=p", 200, "7", "[]"},
 		{"peer and sameness group", "/v1/health/service/consul?peer=p&sg=g", 400, "", "Cannot specify both ?peer and a sameness group"},
 		{"nodes by metadata", "/v1/catalog/nodes?filter=rack+in+Meta", 200, "7", "[" + nodeN1 + "]"},
-		{"nodes by index", "/v1/catalog/nodes?filter=CreateIndex+%3D%3D+5", 500, "", `Failed to create boolean expression evaluator: Selector "CreateIndex" is not valid`},
+		{"nodes by index", "/v1/catalog/nodes?filter=CreateIndex+%3D%3D+6", 200, "7", `[]`},
 		{"a filter that is none", "/v1/catalog/nodes?filter=Nope+%3D%3D+1", 500, "", `Failed to create boolean expression evaluator: Selector "Nope" is not valid`},
 
 		{"node", "/v1/catalog/node/n1", 200, "5", `{"Node":` + nodeN1 + `,"Services":{"consul":` + service + `}}`},

@@ -65,10 +65,10 @@ func filterRows[Row any](rows []*Row, keep func(*Row) bool) []*Row {
 	return out
 }
 
-// hasAllTags reports whether the instance has all tags, ignoring case. Empty tags are ignored.
+// hasAllTags reports whether the instance has all tags, ignoring case.
 func hasAllTags(s *catalog.Service, tags []string) bool {
 	for _, want := range tags {
-		if want != "" && !slices.ContainsFunc(s.Tags, func(tag string) bool { return strings.EqualFold(tag, want) }) {
+		if !slices.ContainsFunc(s.Tags, func(tag string) bool { return strings.EqualFold(tag, want) }) {
 			return false
 		}
 	}

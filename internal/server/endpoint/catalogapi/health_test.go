@@ -38,7 +38,7 @@ const (
 		`"Proxy":` + emptyProxy + `,"Connect":{},"PeerName":"","CreateIndex":13,"ModifyIndex":13},"Checks":[` + tcpOnN2 + `]}`
 	tcpOnN2 = `{"Node":"n2","CheckID":"tcp","Name":"tcp","Status":"warning","Notes":"","Output":"","ServiceID":"Web","ServiceName":"Web","ServiceTags":["v1"],"Type":"","Interval":"","Timeout":"","ExposedPort":0,"Definition":{},"CreateIndex":13,"ModifyIndex":13}`
 	proxyOn = `{"Kind":"connect-proxy","ID":"web-1-proxy","Service":"web-proxy","Tags":[],"Address":"","Meta":null,"Port":20000,"Weights":{"Passing":1,"Warning":1},"EnableTagOverride":false,` +
-		`"Proxy":{"DestinationServiceName":"web","Expose":{},"LocalServicePort":80,"MeshGateway":{},"Mode":""},"Connect":{},"PeerName":"","CreateIndex":12,"ModifyIndex":12}`
+		`"Proxy":{"DestinationServiceName":"web","LocalServicePort":80,"Mode":"","MeshGateway":{},"Expose":{}},"Connect":{},"PeerName":"","CreateIndex":12,"ModifyIndex":12}`
 )
 
 func TestHealth(t *testing.T) {
@@ -58,7 +58,7 @@ func TestHealth(t *testing.T) {
 		{"of a rack", "service/web?node-meta=rack:r1", 200, "13", "[" + webOnN1 + "]"},
 		{"any check passing", "service/web?filter=Checks.Status+%3D%3D+passing", 200, "13", "[" + webOnN1 + "]"},
 		{"by address of the node", "service/web?filter=Node.Address+%3D%3D+%2210.0.0.2%22", 200, "13", "[" + webOnN2 + "]"},
-		{"by index", "service/web?filter=Node.CreateIndex+%3D%3D+1", 500, "", `Failed to create boolean expression evaluator: Selector "Node.CreateIndex" is not valid`},
+		{"by index", "service/web?filter=Node.CreateIndex+%3D%3D+1", 200, "13", `[]`},
 		{"a service that is not there", "service/nothing", 200, "1", "[]"},
 		{"no service", "service/", 400, "", "Missing service name"},
 		{"through the mesh", "connect/web?filter=Service.Proxy.DestinationServiceName+%3D%3D+web", 200, "12",

@@ -49,9 +49,16 @@ func ParseHealthResult(body []byte, old *HealthResult) (*HealthResult, error) {
 
 func parseHealthRow(text []byte) (catalog.Health, error) {
 	var shape struct {
-		Node    *catalog.Node
-		Service *serviceBody
-		Checks  []*checkBody
+		Node *catalog.Node
+		// Proxy and Definition are not decoded, because they can be from an earlier or a later version.
+		Service *struct {
+			serviceBody
+			Proxy json.RawMessage
+		}
+		Checks []*struct {
+			checkBody
+			Definition json.RawMessage
+		}
 	}
 	if err := json.Unmarshal(text, &shape); err != nil {
 		return catalog.Health{}, err
@@ -63,6 +70,9 @@ func parseHealthRow(text []byte) (catalog.Health, error) {
 	if err != nil {
 		return catalog.Health{}, err
 	}
+	if proxy := shape.Service.Proxy; len(proxy) > 0 && string(proxy) != noProxy {
+		service.Proxy, service.Destination = proxy, decodeStoredProxy(proxy).DestinationServiceName
+	}
 	service.Node, service.CreateIndex, service.ModifyIndex = shape.Node.Node, shape.Service.CreateIndex, shape.Service.ModifyIndex
 	h := catalog.Health{Instance: catalog.Instance{Node: shape.Node, Service: service}}
 	for _, c := range shape.Checks {
@@ -72,6 +82,9 @@ func parseHealthRow(text []byte) (catalog.Health, error) {
 		check, err := c.toCheck()
 		if err != nil {
 			return catalog.Health{}, err
+		}
+		if string(c.Definition) != "{}" {
+			check.Definition = c.Definition
 		}
 		check.CreateIndex, check.ModifyIndex = c.CreateIndex, c.ModifyIndex
 		h.Checks = append(h.Checks, check)

@@ -35,7 +35,11 @@ func (s *requestFilter[Row]) selectsAllRows() bool {
 // isAnonymousWithoutReadAccess reports whether the request has no token and cannot read any node or service. Its lists
 // are always empty.
 func (s *requestFilter[Row]) isAnonymousWithoutReadAccess() bool {
-	return s.req.Options.Token == "" && !s.peer && authz.CanReadNone(s.auth, authz.Service, authz.Node)
+	return !s.peer && isAnonymousWithoutReadAccess(s.req, s.auth)
+}
+
+func isAnonymousWithoutReadAccess(r *httpapi.Request, auth authz.Authorizer) bool {
+	return r.Options.Token == "" && authz.CanReadNone(auth, authz.Service, authz.Node)
 }
 
 // serveCachedList serves a list request. read loads the rows, and body then returns those that match the request and

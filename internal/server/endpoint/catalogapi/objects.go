@@ -11,7 +11,7 @@ import (
 func ParseNode(raw json.RawMessage) (*catalog.Node, error) {
 	var body struct {
 		catalog.Node
-		PeerName string
+		PeerName, Partition string // ignored
 	}
 	if err := decodeStrict(raw, &body); err != nil {
 		return nil, err
@@ -21,7 +21,10 @@ func ParseNode(raw json.RawMessage) (*catalog.Node, error) {
 
 // ParseService converts the JSON of a service instance, as in the public API, to a row without a node.
 func ParseService(raw json.RawMessage) (*catalog.Service, error) {
-	var body serviceBody
+	var body struct {
+		serviceBody
+		Datacenter, ContentHash, Namespace, Partition string // ignored
+	}
 	if err := decodeStrict(raw, &body); err != nil {
 		return nil, err
 	}
@@ -34,7 +37,10 @@ func ParseService(raw json.RawMessage) (*catalog.Service, error) {
 
 // ParseCheck converts the JSON of a check, as in the public API, to a row.
 func ParseCheck(raw json.RawMessage) (*catalog.Check, error) {
-	var body checkBody
+	var body struct {
+		checkBody
+		Namespace, Partition string // ignored
+	}
 	if err := decodeStrict(raw, &body); err != nil {
 		return nil, err
 	}

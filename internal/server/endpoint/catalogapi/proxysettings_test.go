@@ -45,7 +45,7 @@ func TestRestrictedProxySettings(t *testing.T) {
 	}{
 		{"ordinary settings", `"Config":{"protocol":"http"}`, false, 200},
 		{"escape hatch", `"Config":{"envoy_local_cluster_json":"a"}`, false, 403},
-		{"escape hatch of an upstream", `"upstreams":[{"config":{"EnvoyListenerJSON":"a"}}]`, false, 403},
+		{"escape hatch of an upstream", `"upstreams":[{"destinationName":"db","localBindPort":1,"config":{"EnvoyListenerJSON":"a"}}]`, false, 403},
 		{"escape hatch with mesh:write", `"Config":{"envoy_local_cluster_json":"a"}`, true, 200},
 		{"stored escape hatch", `"Config":{"envoy_local_cluster_json":"a","protocol":"tcp"}`, false, 200},
 		{"changed escape hatch", `"Config":{"envoy_local_cluster_json":"b"}`, false, 403},

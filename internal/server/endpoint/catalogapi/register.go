@@ -1,10 +1,10 @@
 package catalogapi
 
 import (
-	"bytes"
+	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
+	"reflect"
 	"strings"
 	"sync"
 	"time"
@@ -26,6 +26,8 @@ func isReservedService(service string) bool { return strings.EqualFold(service, 
 
 var errReserved = failure.New(failure.BadRequest, `The service name "consul" is reserved for servers, which the leader registers automatically`)
 
+var errRegisterImported = failure.New(failure.Invalid, "cannot register requests with PeerName in them")
+
 // Request bodies for register and deregister. Public API fields that have no effect here are accepted and ignored, so
 // that clients can send back what they have read.
 type (
@@ -41,6 +43,10 @@ type (
 		Checks          []*checkBody
 		SkipNodeUpdate  bool
 		Locality        *catalog.Locality
+		PeerName        string
+		Token           string
+		CreateIndex     uint64
+		ModifyIndex     uint64
 	}
 	serviceBody struct {
 		Kind              string
@@ -55,17 +61,12 @@ type (
 		SocketPath        string
 		Weights           catalog.Weights
 		EnableTagOverride bool
-		Proxy             json.RawMessage
-		Connect           struct {
-			Native         bool
-			SidecarService json.RawMessage
-		}
-		Locality    *catalog.Locality
-		PeerName    string
-		Datacenter  string
-		ContentHash string
-		CreateIndex uint64
-		ModifyIndex uint64
+		Proxy             proxySettings
+		Connect           connectBody
+		Locality          *catalog.Locality
+		PeerName          string
+		CreateIndex       uint64
+		ModifyIndex       uint64
 	}
 	// checkBody does not embed api.Check, because decoding errors would name the embedded struct as if it were a key.
 	checkBody struct {
@@ -83,7 +84,7 @@ type (
 		Timeout     string
 		ExposedPort int
 		PeerName    string
-		Definition  json.RawMessage
+		Definition  checkDefinition
 		CreateIndex uint64
 		ModifyIndex uint64
 	}
@@ -93,6 +94,8 @@ type (
 		Address    string
 		ServiceID  string
 		CheckID    string
+		PeerName   string
+		Token      string
 	}
 )
 
@@ -247,6 +250,12 @@ func (a *catalogAPI) authorizeAndRegister(ctx context.Context, c *caller, body *
 			return err
 		}
 	}
+	// An agent has validated its services, possibly by the rules of an earlier version. They must stay in the catalog.
+	if reg.Service != nil && c.nodeID == "" {
+		if err := validateService(reg.Node.Node, reg.Service, body.Service.Connect.SidecarService); err != nil {
+			return err
+		}
+	}
 	_, err = RetryOutOfScope(func(scope *catalog.Scope) (any, error) {
 		if err := a.authorizeEffects(ctx, c.auth, scope, func(e *catalog.Effects) { e.Register(reg) }); err != nil {
 			if len(scope.Owners) > 0 && reg.SkipNodeUpdate && a.isJoiningAgent(c, reg.Node.Node) {
@@ -308,6 +317,8 @@ func (a *catalogAPI) authorizeAndDeregister(ctx context.Context, c *caller, body
 		return failure.New(failure.Invalid, "Must provide node")
 	case isReservedService(body.ServiceID):
 		return errReserved
+	case body.PeerName != "":
+		return failure.New(failure.BadRequest, "cannot deregister an object imported from a peer; remove PeerName")
 	}
 	remember, member := !c.isAgent, false
 	if remember && a.Member != nil {
@@ -347,6 +358,9 @@ func (b *registerBody) toRegistration(datacenter string) (*catalog.Registration,
 	if len(b.Checks) > maxChecks {
 		return nil, failure.Newf(failure.TooLarge, "the Checks field has more than %d entries; split them across multiple registrations", maxChecks)
 	}
+	if b.PeerName != "" || b.Service != nil && b.Service.PeerName != "" {
+		return nil, errRegisterImported
+	}
 	reg := &catalog.Registration{
 		Node: catalog.Node{
 			ID: b.ID, Node: b.Node, Address: b.Address, Datacenter: datacenter,
@@ -354,7 +368,7 @@ func (b *registerBody) toRegistration(datacenter string) (*catalog.Registration,
 		},
 		SkipNodeUpdate: b.SkipNodeUpdate,
 	}
-	if b.Service != nil {
+	if b.Service != nil && !reflect.ValueOf(*b.Service).IsZero() { // "Service": {} is no service
 		s, err := b.Service.toService()
 		if err != nil {
 			return nil, err
@@ -365,10 +379,14 @@ func (b *registerBody) toRegistration(datacenter string) (*catalog.Registration,
 		if c == nil {
 			continue
 		}
+		if c.PeerName != "" {
+			return nil, errRegisterImported
+		}
 		row, err := c.toCheck()
 		if err != nil {
 			return nil, err
 		}
+		row.Type = cmp.Or(row.Type, c.Definition.inferCheckType())
 		reg.Checks = append(reg.Checks, row)
 	}
 	return reg, nil
@@ -407,52 +425,13 @@ func (b *serviceBody) toService() (*catalog.Service, error) {
 	for _, p := range b.Ports {
 		s.Ports = append(s.Ports, catalog.NamedPort(p))
 	}
-	fields, err := splitJSONObject(b.Proxy, "Proxy")
-	if err != nil || len(fields) == 0 {
-		return s, err
+	if api.Weights(s.Weights).Validate() != nil {
+		s.Weights = catalog.Weights{Passing: 1, Warning: 1} // as in Consul
 	}
-	var known struct {
-		DestinationServiceName string
-		// The other fields are only type-checked: clients could not decode a service with the wrong types.
-		Config          map[string]json.RawMessage
-		Upstreams       []struct{ Config map[string]json.RawMessage }
-		EnvoyExtensions []struct {
-			Name      string
-			Arguments map[string]json.RawMessage
-		}
-	}
-	if err := json.Unmarshal(b.Proxy, &known); err != nil {
-		return nil, failure.Newf(failure.BadRequest, "Request decode failed: %w", err)
-	}
-	if countKeysIgnoringCase(fields, "DestinationServiceName") > 1 {
-		// The last one wins, and the fields are stored in a different order: readers would see a destination other than
-		// the authorized one.
-		return nil, failure.New(failure.BadRequest, "Request decode failed: duplicate DestinationServiceName in Proxy")
-	}
-	s.Destination = known.DestinationServiceName
-	for field, empty := range map[string]string{"Mode": `""`, "MeshGateway": "{}", "Expose": "{}"} {
-		if _, ok := fields[field]; !ok {
-			fields[field] = json.RawMessage(empty)
-		}
-	}
-	if s.Proxy, err = json.Marshal(fields); string(s.Proxy) == noProxySorted {
-		s.Proxy = nil // equivalent to no proxy
-	}
+	s.Destination = b.Proxy.DestinationServiceName
+	s.Proxy, err = encodeForStorage(&b.Proxy, noProxy)
 	return s, err
 }
-
-// countKeysIgnoringCase returns the number of keys that encoding/json would decode into the named field.
-func countKeysIgnoringCase(fields map[string]json.RawMessage, name string) (n int) {
-	for field := range fields {
-		if strings.EqualFold(field, name) {
-			n++
-		}
-	}
-	return n
-}
-
-// noProxySorted is noProxy with its fields sorted.
-const noProxySorted = `{"Expose":{},"MeshGateway":{},"Mode":""}`
 
 func (b *checkBody) toCheck() (*catalog.Check, error) {
 	c := &catalog.Check{
@@ -460,74 +439,7 @@ func (b *checkBody) toCheck() (*catalog.Check, error) {
 		ServiceID: b.ServiceID, ServiceName: b.ServiceName, ServiceTags: b.ServiceTags, Type: b.Type,
 		Interval: b.Interval, Timeout: b.Timeout, ExposedPort: b.ExposedPort,
 	}
-	fields, err := splitJSONObject(b.Definition, "Definition")
-	if err != nil {
-		return nil, err
-	}
-	for field, value := range fields {
-		if isDurationField(field) {
-			value = nanosToDurationString(value)
-			fields[field] = value
-		}
-		switch string(value) {
-		case `""`, "0", "false", "null", "{}", "[]", `"0s"`:
-			delete(fields, field)
-		}
-	}
-	if c.Type == "" {
-		c.Type = inferCheckType(fields)
-	}
-	if len(fields) > 0 {
-		c.Definition, err = json.Marshal(fields)
-	}
+	var err error
+	c.Definition, err = encodeForStorage(&b.Definition, "{}")
 	return c, err
-}
-
-// inferCheckType returns the type of a check whose definition has the given fields, or "" if it is
-// unknown.
-func inferCheckType(definition map[string]json.RawMessage) string {
-	for _, t := range []struct{ member, name string }{
-		{"GRPC", "grpc"}, {"HTTP", "http"}, {"TTL", "ttl"}, {"TCP", "tcp"}, {"UDP", "udp"}, {"AliasNode", "alias"}, {"AliasService", "alias"},
-		{"DockerContainerID", "docker"}, {"ScriptArgs", "script"}, {"H2PING", "h2ping"}, {"OSService", "os_service"},
-	} {
-		for field := range definition {
-			if strings.EqualFold(field, t.member) {
-				return t.name
-			}
-		}
-	}
-	return ""
-}
-
-func isDurationField(field string) bool {
-	return strings.EqualFold(field, "Interval") || strings.EqualFold(field, "Timeout") ||
-		strings.EqualFold(field, "DeregisterCriticalServiceAfter") || strings.EqualFold(field, "TTL")
-}
-
-// nanosToDurationString converts a number of nanoseconds to a duration string, and returns other values unchanged.
-func nanosToDurationString(value json.RawMessage) json.RawMessage {
-	var nanoseconds int64
-	if json.Unmarshal(value, &nanoseconds) != nil {
-		return value
-	}
-	return json.RawMessage(`"` + time.Duration(nanoseconds).String() + `"`)
-}
-
-// splitJSONObject splits a JSON object into its fields; missing and null have none.
-func splitJSONObject(raw json.RawMessage, nameForErrors string) (map[string]json.RawMessage, error) {
-	if len(raw) == 0 {
-		return nil, nil
-	}
-	var fields map[string]json.RawMessage
-	if err := json.Unmarshal(raw, &fields); err != nil {
-		return nil, failure.Newf(failure.BadRequest, "Request decode failed: %s: %w", nameForErrors, err)
-	}
-	for field, value := range fields {
-		var compact bytes.Buffer
-		if err := json.Compact(&compact, value); err != nil {
-			return nil, failure.Newf(failure.BadRequest, "Request decode failed: %s: %w", nameForErrors, err)
-		}
-		fields[field] = bytes.ToValidUTF8(compact.Bytes(), []byte("\uFFFD"))
-	}
-	return fields, nil
 }

@@ -8,22 +8,7 @@ import (
 )
 
 // Response row types. The fields, their order and which empty ones are omitted match the public API. Field names are
-// also the selectors of filter expressions, except tagged ones; fields that no row has yet exist because filters may
-// use them.
-
-// nodeFields is catalog.Node with the fields that filters may select.
-type nodeFields struct {
-	ID              string
-	Node            string
-	Address         string
-	Datacenter      string
-	PeerName        string `json:",omitempty"`
-	TaggedAddresses catalog.Labels
-	Meta            catalog.Labels
-	Locality        *catalog.Locality `json:",omitempty" bexpr:"-"`
-	CreateIndex     uint64            `bexpr:"-"`
-	ModifyIndex     uint64            `bexpr:"-"`
-}
+// also the selectors of filter expressions.
 
 // nodeServices is the response for one node; nil if it does not exist.
 type nodeServices struct {
@@ -36,35 +21,6 @@ type nodeServiceList struct {
 	Node     *catalog.Node
 	Services []*nodeService
 }
-
-// proxyConfig holds the proxy fields that filters can select, and the complete JSON for the response.
-type proxyConfig struct {
-	DestinationServiceName string
-	DestinationServiceID   string
-	Mode                   string
-
-	raw json.RawMessage
-}
-
-// noProxy is the proxy configuration of an instance without one.
-const noProxy = `{"Mode":"","MeshGateway":{},"Expose":{}}`
-
-func newProxyConfig(s *catalog.Service) proxyConfig {
-	p := proxyConfig{raw: s.Proxy}
-	if len(s.Proxy) == 0 {
-		p.raw = json.RawMessage(noProxy)
-		return p
-	}
-	// A registered configuration can be decoded; other values have no fields to select.
-	var selectable struct{ DestinationServiceName, DestinationServiceID, Mode string }
-	if json.Unmarshal(s.Proxy, &selectable) == nil {
-		p.DestinationServiceName, p.DestinationServiceID, p.Mode = selectable.DestinationServiceName, selectable.DestinationServiceID, selectable.Mode
-	}
-	return p
-}
-
-// MarshalJSON implements json.Marshaler.
-func (p proxyConfig) MarshalJSON() ([]byte, error) { return p.raw, nil }
 
 // nodeService is an instance in the response for its node.
 type nodeService struct {
@@ -80,12 +36,12 @@ type nodeService struct {
 	SocketPath        string              `json:",omitempty"`
 	Weights           catalog.Weights
 	EnableTagOverride bool
-	Locality          *catalog.Locality `json:",omitempty" bexpr:"-"`
+	Locality          *catalog.Locality `json:",omitempty"`
 	Proxy             proxyConfig
 	Connect           api.ConnectNative
 	PeerName          string
-	CreateIndex       uint64 `bexpr:"-"`
-	ModifyIndex       uint64 `bexpr:"-"`
+	CreateIndex       uint64
+	ModifyIndex       uint64
 }
 
 func newNodeService(s *catalog.Service) *nodeService {
@@ -132,10 +88,10 @@ type serviceNode struct {
 	ServiceEnableTagOverride bool
 	ServiceProxy             proxyConfig
 	ServiceConnect           api.ConnectNative
-	ServiceLocality          *catalog.Locality `bexpr:"-"`
-	PeerName                 string            `json:",omitempty"`
-	CreateIndex              uint64            `bexpr:"-"`
-	ModifyIndex              uint64            `bexpr:"-"`
+	ServiceLocality          *catalog.Locality
+	PeerName                 string `json:",omitempty"`
+	CreateIndex              uint64
+	ModifyIndex              uint64
 }
 
 func newFlatInstanceRow(in catalog.Instance) *serviceNode {
@@ -174,12 +130,12 @@ func newFlatInstanceRow(in catalog.Instance) *serviceNode {
 
 // healthCheck is a check in responses.
 type healthCheck struct {
-	api.Check   `bexpr:"-"`
+	api.Check
 	ExposedPort int
-	PeerName    string          `json:",omitempty"`
-	Definition  json.RawMessage `bexpr:"-"`
-	CreateIndex uint64          `bexpr:"-"`
-	ModifyIndex uint64          `bexpr:"-"`
+	PeerName    string `json:",omitempty"`
+	Definition  json.RawMessage
+	CreateIndex uint64
+	ModifyIndex uint64
 }
 
 func newHealthCheck(c *catalog.Check) *healthCheck {
@@ -216,14 +172,14 @@ func toAPICheck(c *catalog.Check) api.Check {
 
 // instanceHealth is an instance with its node and checks.
 type instanceHealth struct {
-	Node    *nodeFields
+	Node    *catalog.Node
 	Service *nodeService
 	Checks  []*healthCheck
 }
 
 func newInstanceHealth(h *catalog.Health) *instanceHealth {
 	row := &instanceHealth{
-		Node:    (*nodeFields)(h.Node),
+		Node:    h.Node,
 		Service: newNodeService(h.Service),
 		Checks:  make([]*healthCheck, len(h.Checks)),
 	}

@@ -135,8 +135,8 @@ func TestGateways(t *testing.T) {
 	if got := s.do("GET", "/v1/catalog/gateway-services/door", ""); got != "[]" {
 		t.Errorf("without a gateway: %s", got)
 	}
-	s.registerServices(`{"Service":"web"}`, `{"Service":"db"}`, `{"Service":"plain"}`, `{"Service":"native","Connect":{"Native":true}}`,
-		`{"Kind":"terminating-gateway","Service":"egress"}`, `{"Kind":"ingress-gateway","Service":"door"}`)
+	s.registerServices(`{"Service":"web"}`, `{"Service":"db"}`, `{"Service":"plain"}`, `{"Service":"native","Port":1,"Connect":{"Native":true}}`,
+		`{"Kind":"terminating-gateway","Service":"egress","Port":1}`, `{"Kind":"ingress-gateway","Service":"door"}`)
 	for _, name := range []string{"web", "db", "api"} {
 		s.registerServices(strings.ReplaceAll(proxyTemplate, "NAME", name))
 	}

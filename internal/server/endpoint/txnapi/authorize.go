@@ -112,10 +112,27 @@ func (p *authorizedTxn) authorizeCatalogRead(tx *store.Txn, opIndex int) error {
 		}
 		return nil
 	}
+	if o.On == txn.Node && !catalogapi.ValidNodeID(o.Node.ID) {
+		return p.completeNodeID(tx, opIndex)
+	}
 	found, err := o.ExistingObject(tx)
 	if err == nil && !canReadResult(p.auth, &found) {
 		p.replaceReadWithNotFound(opIndex)
 	}
+	return err
+}
+
+// completeNodeID replaces the read of a node by ID prefix with the read of the first readable node that has the prefix.
+func (p *authorizedTxn) completeNodeID(tx *store.Txn, opIndex int) error {
+	prefix, _ := catalog.ParseNodeIDPrefix(p.requested[opIndex].Node.ID)
+	nodes, err := catalog.NodesByIDPrefix(nil, tx, prefix)
+	for _, n := range nodes {
+		if p.auth.Allow(authz.Node, n.Node, authz.Read) {
+			p.ops[opIndex] = &txn.Op{On: txn.Node, Verb: txn.Get, Node: &catalog.Node{ID: n.ID}}
+			return nil
+		}
+	}
+	p.replaceReadWithNotFound(opIndex)
 	return err
 }
 

@@ -163,7 +163,7 @@ func TestResponsesMatchConsul(t *testing.T) {
 				`{"Service":{"ID":"web","Service":"web","Tags":null,"Address":"","Meta":null,"Port":80,"Weights":{"Passing":1,"Warning":1},"EnableTagOverride":false,` +
 				`"Proxy":{"Mode":"","MeshGateway":{},"Expose":{}},"Connect":{},"PeerName":"","CreateIndex":24,"ModifyIndex":24}},` +
 				`{"Check":{"Node":"n1","CheckID":"c1","Name":"c1","Status":"passing","Notes":"","Output":"","ServiceID":"web","ServiceName":"web","ServiceTags":null,` +
-				`"Type":"tcp","Interval":"","Timeout":"","ExposedPort":0,"Definition":{"Interval":"5s","TCP":"10.0.0.1:80"},"CreateIndex":24,"ModifyIndex":24}}],"Errors":null}`},
+				`"Type":"","Interval":"","Timeout":"","ExposedPort":0,"Definition":{"Interval":"5s","TCP":"10.0.0.1:80"},"CreateIndex":24,"ModifyIndex":24}}],"Errors":null}`},
 		{`[{"Service":{"Verb":"delete","Node":"n1","Service":{"ID":"web","Service":"web"}}},{"Check":{"Verb":"get","Check":{"Node":"n1","CheckID":"c1"}}}]`, 409, `check "c1" on node "n1" doesn't exist`},
 		{`[{"Service":{"Verb":"delete-cas","Node":"n1","Service":{"ID":"web","Service":"web","ModifyIndex":9}}}]`, 409, `failed to delete service "web" on node "n1", index is stale`},
 		{`[{"Node":{"Verb":"delete","Node":{"Node":"n1"}}}]`, 200, `{"Results":[],"Errors":null}`},

@@ -2,6 +2,7 @@ package txnapi
 
 import (
 	"github.com/ctl-sh/ctl/internal/server/endpoint/catalogapi"
+	"github.com/ctl-sh/ctl/internal/state/catalog"
 	"github.com/ctl-sh/ctl/internal/state/txn"
 	"github.com/ctl-sh/ctl/internal/util/failure"
 )
@@ -23,9 +24,11 @@ func validateCatalogOp(o *txn.Op) error {
 	switch o.On {
 	case txn.Node:
 		switch validID := catalogapi.ValidNodeID(o.Node.ID); {
-		case get && !validID:
-			return failure.Newf(failure.Invalid, "node lookup by ID failed: %q is not a UUID", o.Node.ID)
-		case !get && o.Node.Node == "":
+		case get:
+			if _, ok := catalog.ParseNodeIDPrefix(o.Node.ID); !ok {
+				return failure.Newf(failure.Invalid, "node lookup by ID failed: %q is not a UUID", o.Node.ID)
+			}
+		case o.Node.Node == "":
 			return failure.New(failure.Invalid, "Must provide node")
 		case !validID:
 			return failure.Newf(failure.Invalid, "Bad node ID: %q is not a UUID", o.Node.ID)
@@ -37,6 +40,8 @@ func validateCatalogOp(o *txn.Op) error {
 		case o.Verb == txn.Delete || o.Verb == txn.DeleteCAS: // the ID is enough, as documented
 		case !get && o.Service.ID != "" && o.Service.Service == "":
 			return failure.New(failure.Invalid, "Must provide service name (Service.Service) when service ID is provided")
+		case !get:
+			return catalogapi.ValidateService(o.Node.Node, o.Service)
 		}
 	case txn.Check:
 		if o.Check.Node == "" || o.Check.CheckID == "" && (get || o.Check.Name == "") {

@@ -33,6 +33,10 @@ func TestIncompleteOperationsFail(t *testing.T) {
 		{"malformed node ID", "Node", "get", `"Node":{"Node":"n2","ID":"zz"}`, "node lookup by ID failed: "},
 		{"service with only an ID", "Service", "set cas", `"Node":"s1","Service":{"ID":"x"}`,
 			"Must provide service name (Service.Service) when service ID is provided"},
+		{"gateway without a port", "Service", "set cas", `"Node":"s1","Service":{"Service":"x","Kind":"mesh-gateway"}`,
+			"1 error occurred:\n\t* Port must be non-zero for a mesh-gateway"},
+		{"invalid metadata", "Service", "set cas", `"Node":"s1","Service":{"Service":"x","Meta":{"a b":""}}`,
+			"Invalid Service Meta for node s1 and serviceID x"},
 		{"service with only a name", "Service", "get", `"Node":"s1","Service":{"Service":"x"}`,
 			`service "" on node "s1" doesn't exist`},
 		{"check with only a name", "Check", "get", `"Check":{"Node":"s1","Name":"disk"}`, "failed check lookup: " + noValue},
@@ -68,5 +72,29 @@ func TestInvalidReadIsReportedWithOtherErrors(t *testing.T) {
 	const want = `"Errors":[{"OpIndex":0,"What":"node lookup by ID failed: \"zz\" is not a UUID"},{"OpIndex":1,`
 	if status, got := newTestCluster(t, authz.Open{}).doTxn(body); status != 409 || !strings.Contains(got, want) {
 		t.Errorf("%s\n  got  %d %s\n  want 409 %s", body, status, got, want)
+	}
+}
+
+// TestPortOutOfRangeFails checks a rule that cannot be removed, because old log entries must fail again when replayed.
+func TestPortOutOfRangeFails(t *testing.T) {
+	t.Parallel()
+	const body = `[{"Node":{"Verb":"set","Node":{"Node":"n1","Address":"a"}}},
+		{"Service":{"Verb":"set","Node":"n1","Service":{"Service":"web","Port":65536}}}]`
+	if status, got := newTestCluster(t, authz.Open{}).doTxn(body); status != 409 || !strings.Contains(got, "Invalid service port") {
+		t.Errorf("%s\n  got  %d %s\n  want 409 Invalid service port", body, status, got)
+	}
+}
+
+func TestGetNodeByIDPrefix(t *testing.T) {
+	t.Parallel()
+	s := newTestCluster(t, authz.Open{})
+	s.doTxn(`[{"Node":{"Verb":"set","Node":{"Node":"n1","Address":"a","ID":"abcdabcd-1111-1111-1111-111111111111"}}}]`)
+	for id, want := range map[string]string{"ABCD": `"Node":"n1"`, "abcdabcd11": `"Node":"n1"`, "ab00": "doesn't exist", "abc": "not a UUID"} {
+		for _, precedingOp := range []string{``, `{"KV":{"Verb":"set","Key":"k"}},`} {
+			body := `[` + precedingOp + `{"Node":{"Verb":"get","Node":{"ID":"` + id + `"}}}]`
+			if status, got := s.doTxn(body); !strings.Contains(got, want) {
+				t.Errorf("%s\n  got  %d %s\n  want %s", body, status, got, want)
+			}
+		}
 	}
 }
