@@ -74,6 +74,7 @@ func (a *Agent) newEndpoints(rt *config.Runtime, forwarder *forward.Forwarder) e
 			Imported:      peering.LookupService,
 			ImportedMesh:  peering.LookupMeshEndpoints,
 			ImportedNode:  peering.LookupNode,
+			AllImported:   peering.ImportedInstances,
 		}),
 		peeringapi.New(d, a.peeringConfig(rt)),
 		meshapi.New(d),

@@ -153,6 +153,22 @@ func LookupNode(ws store.WatchSet, tx *store.Txn, peer, name string) (*catalog.N
 	return node, services, res, nil
 }
 
+// ImportedInstances returns the instances imported from a peer, or from all peers if peer is "", and their index.
+func ImportedInstances(ws store.WatchSet, tx *store.Txn, peer string) ([]catalog.Health, uint64, error) {
+	it, err := tx.Get(TableImported, store.IndexID)
+	if err != nil {
+		return nil, 0, fmt.Errorf("read table %s: %w", TableImported, err)
+	}
+	ws.Add(it.WatchCh())
+	var instances []catalog.Health
+	for _, s := range store.Collect[ImportedService](it) {
+		if peer == "" || strings.EqualFold(s.Peer, peer) {
+			instances = append(instances, s.InstanceHealths()...)
+		}
+	}
+	return instances, store.MaxIndex(tx, TableImported), nil
+}
+
 // InstanceHealths returns the instances in catalog form, each with one check that has the instance's status.
 func (s *ImportedService) InstanceHealths() []catalog.Health {
 	rows := make([]catalog.Health, len(s.Instances))

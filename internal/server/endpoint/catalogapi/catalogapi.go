@@ -52,6 +52,8 @@ type Config struct {
 	ImportedMesh func(ws store.WatchSet, tx *store.Txn, peer, service string) ([]catalog.Health, query.Result, error)
 	// ImportedNode, if set, returns a peer's node with the services imported from it, or nil.
 	ImportedNode func(ws store.WatchSet, tx *store.Txn, peer, node string) (*catalog.Node, []*catalog.Service, query.Result, error)
+	// AllImported, if set, returns the instances imported from a peer, or from all peers if peer is "", and their index.
+	AllImported func(ws store.WatchSet, tx *store.Txn, peer string) ([]catalog.Health, uint64, error)
 	// Mesh, if set, provides the response data that depends on config entries.
 	Mesh Mesh
 }
@@ -93,6 +95,9 @@ func (a *catalogAPI) routes() []httpapi.Route {
 	}
 	writes := authz.PermissionsFor(authz.Write, authz.Service, authz.Node)
 	return append(routes,
+		httpapi.Route{Method: http.MethodGet, Pattern: "/v1/internal/ui/nodes", Where: httpapi.Server, Handle: a.handleListUINodes},
+		httpapi.Route{Method: http.MethodGet, Pattern: "/v1/internal/ui/node/{node}", Where: httpapi.Server, Handle: a.handleGetUINode},
+		httpapi.Route{Method: http.MethodGet, Pattern: "/v1/internal/ui/services", Where: httpapi.Server, Handle: a.handleListUIServices},
 		httpapi.Route{Method: http.MethodGet, Pattern: "/v1/ctl/removed/{node}", Where: httpapi.Server, Handle: a.handleListNodeRemovalRecords},
 		httpapi.Route{Method: http.MethodGet, Pattern: "/v1/ctl/member/{node}", Where: httpapi.Leader, Handle: a.handleGetGossipMember},
 		httpapi.Route{Method: http.MethodGet, Pattern: "/v1/ctl/mesh-gateways", Where: httpapi.Server, Consistency: true, Discovery: true, Handle: a.handleGetMeshGatewayHealth},

@@ -17,6 +17,8 @@ type Mesh interface {
 	// IngressGateways and TerminatingGateways return the names of the gateways that route to a service.
 	IngressGateways(ws store.WatchSet, tx *store.Txn, service string) (names []string, index uint64, err error)
 	TerminatingGateways(ws store.WatchSet, tx *store.Txn, service string) (names []string, index uint64, err error)
+	// LinkedServices returns the services behind a gateway, each once for every listener that has it.
+	LinkedServices(ws store.WatchSet, tx *store.Txn, gateway string) (names []string, index uint64, err error)
 	// MergeProxyConfig returns a proxy's configuration merged with the config entries.
 	MergeProxyConfig(ws store.WatchSet, tx *store.Txn, s *catalog.Service) (proxy []byte, index uint64, err error)
 	// VirtualAddress returns the virtual address of a service, and assigns one if it has none. It returns "" if that is

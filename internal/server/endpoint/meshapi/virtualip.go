@@ -30,6 +30,16 @@ func (j CatalogMesh) TerminatingGateways(ws store.WatchSet, tx *store.Txn, servi
 	return gateway.GatewaysForService(ws, tx, entry.KindTerminatingGateway, service)
 }
 
+// LinkedServices implements catalogapi.Mesh.
+func (j CatalogMesh) LinkedServices(ws store.WatchSet, tx *store.Txn, name string) ([]string, uint64, error) {
+	links, res, err := gateway.LinkedServices(ws, tx, name)
+	services := make([]string, len(links))
+	for i, l := range links {
+		services[i] = l.Service
+	}
+	return services, res.Index, err
+}
+
 // MergeProxyConfig implements catalogapi.Mesh.
 func (j CatalogMesh) MergeProxyConfig(ws store.WatchSet, tx *store.Txn, s *catalog.Service) ([]byte, uint64, error) {
 	service := s.Destination
