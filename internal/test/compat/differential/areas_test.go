@@ -2,6 +2,7 @@ package differential
 
 // areas maps the names for -area to the generators.
 var areas = map[string]func(*generator){
+	"catalog":    generateCatalog,
 	"coordinate": generateCoordinates,
 	"event":      generateEvents,
 	"http":       generateHTTP,
