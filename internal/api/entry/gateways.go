@@ -169,10 +169,27 @@ type Consumer struct {
 // APIGateway is a gateway whose routes are separate entries.
 type APIGateway struct {
 	Head
+	// TLS contains defaults for the listeners. With Enabled or SDS, a listener without certificates stays closed.
+	TLS       *GatewayTLS `json:",omitempty"`
 	Listeners []APIListener
+	// Defaults contains the default limits for the services of all routes.
+	Defaults *RouteLimits `json:",omitempty"`
 	// Status is computed.
 	Status Status `entry:"computed"`
 	Tail
+}
+
+// UsesTLS reports whether the clients of one of the gateway's listeners must use TLS.
+func (e *APIGateway) UsesTLS(l *APIListener) bool {
+	return len(l.TLS.Certificates) > 0 || e.TLS != nil && (e.TLS.Enabled || e.TLS.SDS != nil)
+}
+
+// RouteLimits limits the connections from an APIGateway to a service. nil means the default; 0 does not.
+type RouteLimits struct {
+	MaxConnections        *uint32             `json:",omitempty"`
+	MaxPendingRequests    *uint32             `json:",omitempty"`
+	MaxConcurrentRequests *uint32             `json:",omitempty"`
+	PassiveHealthCheck    *PassiveHealthCheck `json:",omitempty"`
 }
 
 // APIListener is a port of an APIGateway.
@@ -186,6 +203,8 @@ type APIListener struct {
 	// Override and Default specify the JWTs that requests must carry.
 	Override *GatewayPolicy `json:",omitempty"`
 	Default  *GatewayPolicy `json:",omitempty"`
+	// MaxRequestHeadersKB is the maximum size of a request's headers in KiB; nil means the proxy's default.
+	MaxRequestHeadersKB *uint32 `json:",omitempty"`
 }
 
 // APIGatewayTLS contains a listener's TLS settings.
@@ -320,6 +339,8 @@ type HTTPRouteService struct {
 	Weight          int
 	Filters         HTTPFilters
 	ResponseFilters *HTTPResponseFilters `json:",omitempty"`
+	// Limits overrides the gateway's Defaults.
+	Limits *RouteLimits `json:",omitempty"`
 }
 
 // TCPRoute selects the service for the connections to an APIGateway.
@@ -335,6 +356,8 @@ type TCPRoute struct {
 // TCPRouteService is the service of a TCPRoute.
 type TCPRouteService struct {
 	Name string
+	// Limits overrides the gateway's Defaults.
+	Limits *RouteLimits `json:",omitempty"`
 }
 
 // InlineCertificate is a certificate with its private key, both as PEM.

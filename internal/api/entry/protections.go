@@ -120,7 +120,9 @@ func ineffectiveSettingWarnings(e Entry) (list []string) {
 	case *APIGateway:
 		for i := range e.Listeners {
 			t := &e.Listeners[i].TLS
-			if len(t.Certificates) == 0 && (t.MinVersion != "" || len(t.CipherSuites) > 0) {
+			if len(t.Certificates) == 0 && e.UsesTLS(&e.Listeners[i]) {
+				warn("port %d will not be opened: it requires TLS, but has no TLS.Certificates", e.Listeners[i].Port)
+			} else if len(t.Certificates) == 0 && (t.MinVersion != "" || len(t.CipherSuites) > 0) {
 				warn("port %d has TLS settings but does not use TLS; set TLS.Certificates to enable it", e.Listeners[i].Port)
 			}
 		}

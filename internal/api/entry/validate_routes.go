@@ -18,6 +18,11 @@ func (e *APIGateway) normalizeAndValidate() error {
 	if len(e.Listeners) == 0 {
 		return errors.New("api gateway must have at least one listener")
 	}
+	if t := e.TLS; t != nil {
+		if err := validateTLSVersionsAndCiphers(t.TLSMinVersion, t.TLSMaxVersion, t.CipherSuites); err != nil {
+			return err
+		}
+	}
 	names, ports := map[string]bool{}, map[int]*APIListener{}
 	for i := range e.Listeners {
 		l := &e.Listeners[i]

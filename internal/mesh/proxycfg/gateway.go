@@ -138,6 +138,33 @@ func ingressUpstreamConfig(defaults *entry.IngressDefaults, services []entry.Ing
 		s := &services[i]
 		apply(s.MaxConnections, s.MaxPendingRequests, s.MaxConcurrentRequests, s.PassiveHealthCheck)
 	}
+	return limitsAsUpstreamConfig(limits, check)
+}
+
+// routeUpstreamConfig returns a service's limits on an API gateway, as upstream config. Its own limits override the
+// defaults. Both may be nil.
+func routeUpstreamConfig(defaults, own *entry.RouteLimits) map[string]any {
+	limits, check := map[string]any{}, (*entry.PassiveHealthCheck)(nil)
+	for _, l := range []*entry.RouteLimits{defaults, own} {
+		if l == nil {
+			continue
+		}
+		for name, n := range map[string]*uint32{
+			"max_connections":         l.MaxConnections,
+			"max_pending_requests":    l.MaxPendingRequests,
+			"max_concurrent_requests": l.MaxConcurrentRequests,
+		} {
+			if n != nil {
+				limits[name] = float64(*n)
+			}
+		}
+		check = cmp.Or(l.PassiveHealthCheck, check)
+	}
+	return limitsAsUpstreamConfig(limits, check)
+}
+
+// limitsAsUpstreamConfig returns the upstream config with the given limits and check, which may be nil.
+func limitsAsUpstreamConfig(limits map[string]any, check *entry.PassiveHealthCheck) map[string]any {
 	config := map[string]any{}
 	if len(limits) > 0 {
 		config["limits"] = limits
@@ -205,20 +232,23 @@ func (b *gatewayBuilder) addAPIListeners(ctx context.Context, e *entry.APIGatewa
 			Name:     from.Name,
 			Port:     from.Port,
 			Protocol: from.Protocol,
-			TLS:      len(from.TLS.Certificates) > 0,
+			TLS:      e.UsesTLS(from),
 			Hosts:    map[string][]string{},
 		}
 		for j := range bound.Listeners {
 			if bound.Listeners[j].Name == l.Name {
-				b.bindRoutesAndCerts(ctx, l, &bound.Listeners[j])
+				b.bindRoutesAndCerts(ctx, l, &bound.Listeners[j], e.Defaults)
 			}
 		}
 		b.g.Listeners = append(b.g.Listeners, l)
 	}
 }
 
-// bindRoutesAndCerts adds a listener's routes and certificates, and the routes' target services.
-func (b *gatewayBuilder) bindRoutesAndCerts(ctx context.Context, l *GatewayListener, bound *entry.BoundListener) {
+// bindRoutesAndCerts adds a listener's routes and certificates, and the routes' target services. If several routes
+// have the same service, the limits of the first one apply.
+func (b *gatewayBuilder) bindRoutesAndCerts(
+	ctx context.Context, l *GatewayListener, bound *entry.BoundListener, defaults *entry.RouteLimits,
+) {
 	for _, ref := range bound.Certificates {
 		if e := b.watchConfigEntry(ctx, ref.Kind, ref.Name); e != nil {
 			l.Certificates = append(l.Certificates, e)
@@ -229,12 +259,12 @@ func (b *gatewayBuilder) bindRoutesAndCerts(ctx context.Context, l *GatewayListe
 		switch e := route.(type) {
 		case *entry.TCPRoute:
 			for _, s := range e.Services {
-				b.addUpstream(ctx, l, s.Name, nil, nil)
+				b.addUpstream(ctx, l, s.Name, nil, routeUpstreamConfig(defaults, s.Limits))
 			}
 		case *entry.HTTPRoute:
 			for _, rule := range e.Rules {
 				for _, s := range rule.Services {
-					b.addUpstream(ctx, l, s.Name, e.Hostnames, nil)
+					b.addUpstream(ctx, l, s.Name, e.Hostnames, routeUpstreamConfig(defaults, s.Limits))
 				}
 			}
 		default:

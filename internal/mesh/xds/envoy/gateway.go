@@ -32,6 +32,9 @@ func (t *translation) addIngressOrAPIListeners() {
 	}
 }
 
+// maxRequestHeadersKB is the highest limit for request headers that Envoy accepts.
+const maxRequestHeadersKB = 8192
+
 // addIngressOrAPIListener adds a listener, or fails without opening its port.
 func (t *translation) addIngressOrAPIListener(gl *proxycfg.GatewayListener) error {
 	if len(gl.Upstreams) == 0 {
@@ -71,8 +74,13 @@ func (t *translation) addIngressOrAPIListener(gl *proxycfg.GatewayListener) erro
 	name := strconv.Itoa(gl.Port)
 	t.addResource(xds.Routes, name, &route.RouteConfiguration{Name: name, VirtualHosts: hosts, ValidateClusters: wrapperspb.Bool(true)})
 	m := httpConnectionManager("ingress_upstream_"+name, gl.Protocol)
-	if _, ok := t.Gateway.Entry.(*entry.APIGateway); ok { // its routes may match paths in order to protect them
-		setRequestNormalization(m, t.requestNormalization())
+	if e, ok := t.Gateway.Entry.(*entry.APIGateway); ok {
+		setRequestNormalization(m, t.requestNormalization()) // its routes may match paths in order to protect them
+		for i := range e.Listeners {
+			if x := &e.Listeners[i]; x.Name == gl.Name && x.MaxRequestHeadersKB != nil && *x.MaxRequestHeadersKB > 0 {
+				m.MaxRequestHeadersKb = wrapperspb.UInt32(min(*x.MaxRequestHeadersKB, maxRequestHeadersKB))
+			}
+		}
 	}
 	m.RouteSpecifier = &hcm.HttpConnectionManager_Rds{Rds: &hcm.Rds{ConfigSource: ADSConfigSource(), RouteConfigName: name}}
 	chain.Filters = []*listener.Filter{networkFilter(httpManagerName, m)}
@@ -116,6 +124,9 @@ func (t *translation) gatewayTLSSocket(l *proxycfg.GatewayListener) (*core.Trans
 		}
 		common.TlsCertificates = []*tls.TlsCertificate{{CertificateChain: inlineDataSource(t.Leaf.CertPEM), PrivateKey: inlineDataSource(t.Leaf.KeyPEM)}}
 	case *entry.APIGateway:
+		if e.TLS != nil {
+			limit(e.TLS.TLSMinVersion, e.TLS.TLSMaxVersion, e.TLS.CipherSuites)
+		}
 		for i := range e.Listeners {
 			if x := &e.Listeners[i]; x.Name == l.Name {
 				limit(x.TLS.MinVersion, x.TLS.MaxVersion, x.TLS.CipherSuites)

@@ -73,6 +73,24 @@ func TestAPIGateway(t *testing.T) {
 	}
 }
 
+func TestAPIGatewayDefaults(t *testing.T) {
+	rules := []entry.HTTPRouteRule{{Services: []entry.HTTPRouteService{{Name: "api"}}}}
+	s := apiGateway(t, &entry.HTTPRoute{Rules: rules})
+	e := s.Gateway.Entry.(*entry.APIGateway)
+	e.TLS = &entry.GatewayTLS{TLSMinVersion: "TLSv1_3"}
+	e.Listeners = []entry.APIListener{{Name: s.Gateway.Listeners[0].Name, MaxRequestHeadersKB: new(uint32(128))}}
+	m, err := translate(t, s)[xds.Listeners]["http:0.0.0.0:8443"].Body.UnmarshalNew()
+	if err != nil {
+		t.Fatal(err)
+	}
+	got := fmt.Sprint(messageFields(t, m, nil))
+	for _, want := range []string{"max_request_headers_kb:128", "tls_minimum_protocol_version:TLSv1_3"} {
+		if !strings.Contains(got, want) {
+			t.Errorf("got listener %s, want one with %s", got, want)
+		}
+	}
+}
+
 // TestGatewayWithJWT checks that requests which need a JWT are denied, even if another route matches them.
 func TestGatewayWithJWT(t *testing.T) {
 	api := []entry.HTTPRouteService{{Name: "api"}}
