@@ -34,8 +34,10 @@ func TestMain(m *testing.M) {
 // too short for a busy host, so a failed test is retried while no other test runs.
 func TestIntegrationOfficialClient(t *testing.T) {
 	s := prepareSuite(t)
+	list := readTestList(t)
+	s.checkListIsComplete(t, list)
 	var running sync.RWMutex
-	for _, l := range readTestList(t) {
+	for _, l := range list {
 		if !l.quick && !*runAll {
 			continue
 		}
@@ -103,6 +105,20 @@ func prepareSuite(t *testing.T) suite {
 	return s
 }
 
+// checkListIsComplete fails for each test of the suite that is not in list.
+func (s suite) checkListIsComplete(t *testing.T, list []testEntry) {
+	t.Helper()
+	for _, pkg := range []string{"api", "watch"} {
+		names, err := exec.Command(filepath.Join(s.dir, pkg+".test"), "-test.list=^Test").Output()
+		must(t, err)
+		for name := range strings.FieldsSeq(string(names)) {
+			if !slices.ContainsFunc(list, func(l testEntry) bool { return l.pkg == pkg && l.test == name }) {
+				t.Errorf("%s.%s is missing from tests.txt", pkg, name)
+			}
+		}
+	}
+}
+
 // runOrSkip runs a command that needs network access or privileges. With -all, a failure is never a reason to skip.
 func runOrSkip(t *testing.T, what string, cmd *exec.Cmd) {
 	t.Helper()
@@ -124,17 +140,25 @@ func (s suite) writeCerts(t *testing.T) {
 	t.Helper()
 	ca, err := certgen.NewCA(certgen.CAOptions{Validity: time.Hour})
 	must(t, err)
-	files := map[string][]byte{"rootca.crt": ca.CertPEM}
-	for _, role := range []certgen.Role{certgen.Server, certgen.Client} {
-		files[string(role)+".crt"], files[string(role)+".key"], err = ca.Issue(certgen.Options{
+	files := map[string][]byte{
+		"client_certs/rootca.crt": ca.CertPEM,
+		"hostname/CertAuth.crt":   ca.CertPEM,
+		"ca_path/cert1.crt":       ca.CertPEM,
+	}
+	for name, role := range map[string]certgen.Role{
+		"client_certs/server": certgen.Server,
+		"client_certs/client": certgen.Client,
+		"hostname/Alice":      certgen.Server,
+	} {
+		files[name+".crt"], files[name+".key"], err = ca.Issue(certgen.Options{
 			Role: role, Datacenter: "dc1", Domain: "consul", DNSNames: []string{"consul.test"}, Validity: time.Hour})
 		must(t, err)
 	}
-	dir := filepath.Join(s.dir, "test", "client_certs")
-	must(t, os.MkdirAll(dir, 0o700))
 	must(t, os.Mkdir(s.workDir(), 0o700))
 	for name, text := range files {
-		must(t, os.WriteFile(filepath.Join(dir, name), text, 0o600))
+		path := filepath.Join(s.dir, "test", name)
+		must(t, os.MkdirAll(filepath.Dir(path), 0o700))
+		must(t, os.WriteFile(path, text, 0o600))
 	}
 }
 
