@@ -58,6 +58,8 @@ func TestConsulConfigsAreAccepted(t *testing.T) {
 		},
 		{`ports { http = 85.5 }`, "using 85", func(r *Runtime) any { return r.Ports.HTTP }, 85},
 		{`node_name = ["a"]`, "", func(r *Runtime) any { return r.NodeName }, "a"},
+		{`retry_join = [["a"]]`, "", func(r *Runtime) any { return r.RetryJoin }, []string{"a"}},
+		{text: `connect { ca_config { leaf_cert_ttl = "x" private_key_bits = "y" } }`, warning: "leaf_cert_ttl: ignored"},
 		{`alt_domain = "."`, "ignoring", func(r *Runtime) any { return r.AltDomain }, ""},
 		{`alt_domain = "ingress.example"`, "", func(r *Runtime) any { return r.AltDomain }, "ingress.example."},
 		{`alt_domain = "dc1"`, "", func(r *Runtime) any { return r.AltDomain }, "dc1."},

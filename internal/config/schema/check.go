@@ -192,6 +192,12 @@ func (r *Reader) convertAndStoreValue(k *Key, v hclfile.Value, path string, isDe
 			r.settings = append(r.settings, Setting{Key: k, Data: data, At: v.At})
 		}
 	default:
+		if isCANumber(k) { // Consul's agent starts with an invalid value
+			if _, ok := r.schema.NewReader(&hclfile.Report{}).convertValue(k, v, path); !ok {
+				r.out.Warn(v.At, path, "ignored: expected %v, got %s", k.Kind, v.Describe())
+				return
+			}
+		}
 		if data, ok := r.convertValue(k, v, path); ok && store {
 			r.settings = append(r.settings, Setting{Key: k, Old: isDeprecatedName, Data: data, At: v.At})
 		}
@@ -241,7 +247,7 @@ func (r *Reader) convertValue(k *Key, v hclfile.Value, path string) (any, bool) 
 	if k.HasField() && k.Kind < Strings {
 		v = unwrapSingleton(v) // as in Consul, a list of one scalar is that scalar
 	}
-	if strings.HasPrefix(k.Path, "connect.ca_config.") {
+	if isCANumber(k) {
 		v = coerceCANumber(k.Kind, v)
 	}
 	switch k.Kind {
@@ -280,6 +286,11 @@ func (r *Reader) convertValue(k *Key, v hclfile.Value, path string) (any, bool) 
 	}
 	r.reportWrongType(k, v, path)
 	return nil, false
+}
+
+// isCANumber reports whether k is a number or a duration in the CA settings.
+func isCANumber(k *Key) bool {
+	return strings.HasPrefix(k.Path, "connect.ca_config.") && k.Kind != String
 }
 
 // coerceCANumber converts the other forms that Consul accepts in CA settings: a quoted number, and a duration in
@@ -335,6 +346,9 @@ func (r *Reader) parseStringList(k *Key, v hclfile.Value, path string) (any, boo
 	}
 	texts := make([]string, 0, len(list))
 	for i, e := range list {
+		if k.HasField() {
+			e = unwrapSingleton(e)
+		}
 		s, ok := e.Data.(string)
 		if !ok && e.Data != nil { // null is the empty string: if it were dropped, a list of allowed networks could become empty and allow all
 			r.out.AddProblem(e.At, fmt.Sprintf("%s[%d]", path, i), "", "expected a string, got %s", e.Describe())
