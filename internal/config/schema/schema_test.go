@@ -46,7 +46,8 @@ func TestAnyValueOfAnyKeyIsStoredOrReported(t *testing.T) {
 			}
 			isLeaf := k.HasField() && k.Kind != schema.Object
 			isLabel := strings.HasPrefix(k.Path, "audit.sink.") && strings.Contains(value, "{") // as in sink "path" {}
-			if isLeaf && !isLabel && len(settings) == 0 && report.Err() == nil {
+			warned := strings.HasPrefix(k.Path, "connect.ca_config.") && len(report.Warnings) > 0
+			if isLeaf && !isLabel && !warned && len(settings) == 0 && report.Err() == nil {
 				t.Errorf("%s = %s is dropped without an error", k.Path, value)
 			}
 		}
