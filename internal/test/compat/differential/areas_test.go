@@ -2,6 +2,7 @@ package differential
 
 // areas maps the names for -area to the generators.
 var areas = map[string]func(*generator){
+	"agent":      generateAgent,
 	"catalog":    generateCatalog,
 	"coordinate": generateCoordinates,
 	"event":      generateEvents,
