@@ -161,12 +161,12 @@ func intentionEntry(from, to, action string) string {
 func TestConnections(t *testing.T) {
 	t.Parallel()
 	s := newServer(t, authz.Open{}, topologyapi.Config{DefaultAllow: true})
-	s.applyWrites("service web", "sidecar web "+toDB+","+toAPI, "service db", "sidecar db", "sidecar shop {\"DestinationName\":\"web\"}",
+	s.applyWrites("service web", "sidecar web "+toDB+","+toAPI, "service db", "sidecar db", "sidecar shop {\"DestinationName\":\"web\",\"LocalBindPort\":1}",
 		"sidecar other "+toDB, // concerns web only if db leads to it
 		`{"Kind":"service-resolver","Name":"api","Redirect":{"Service":"api2"}}`,
 		`{"Kind":"service-resolver","Name":"old","Redirect":{"Service":"web"}}`,
-		`sidecar late {"DestinationName":"old","LocalBindPort":1},{"DestinationType":"prepared_query","DestinationName":"web"}`,
-		`sidecar far {"DestinationName":"web","DestinationPeer":"paris"}`,
+		`sidecar late {"DestinationName":"old","LocalBindPort":1},{"DestinationType":"prepared_query","DestinationName":"web","LocalBindPort":2}`,
+		`sidecar far {"DestinationName":"web","DestinationPeer":"paris","LocalBindPort":1}`,
 		intentionEntry("*", "db", "deny"), intentionEntry("web", "queue", "allow"),
 		`{"Kind":"service-intentions","Name":"web","Sources":[{"Name":"shop","Action":"allow"},{"Name":"x","Peer":"paris","Action":"deny"},{"Name":"*","Action":"deny"}]}`,
 	)
@@ -176,7 +176,7 @@ func TestConnections(t *testing.T) {
 	}
 	want := []string{
 		"late > web by 1 for old at 127.0.0.1:1: deny by * => web",
-		"shop > web by 1 for web at : allow by shop => web",
+		"shop > web by 1 for web at 127.0.0.1:1: allow by shop => web",
 		"x > web peer paris: deny by paris/x => web",
 		"* > web: deny by * => web",
 		"web > api2 by 1 for api at 127.0.0.1:9192: allow by default",
