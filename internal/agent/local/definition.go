@@ -139,16 +139,6 @@ func ParseCheck(b []byte) (*checks.Definition, error) {
 	return d, json.Unmarshal(b, d)
 }
 
-var metaKeyPattern = lazyregexp.New(`^[A-Za-z0-9_-]+$`)
-
-// Limits on the metadata of a service; the catalog has the same.
-const (
-	maxMetaPairs    = 64
-	maxMetaKeyLen   = 128
-	maxMetaValueLen = 512
-	maxWeight       = 65535
-)
-
 // Validate sets the defaults of a definition from the HTTP API, and returns the first error as BadRequest. The
 // validation order and the messages are those that clients expect.
 func (d *ServiceDefinition) Validate() error {
@@ -173,10 +163,10 @@ func (d *ServiceDefinition) normalizeAndValidate(source Source) error {
 		return errors.New("Invalid service address") //nolint:staticcheck // Consul's text
 	}
 	d.Weights = cmp.Or(d.Weights, &api.Weights{Passing: 1, Warning: 1})
-	if err := validateWeights(d.Weights); err != nil {
+	if err := d.Weights.Validate(); err != nil {
 		return fmt.Errorf("Invalid Weights: %w", err) //nolint:staticcheck // Consul's text
 	}
-	if err := d.validateMeta(); err != nil {
+	if err := api.ValidateServiceMeta(d.Kind, d.Meta); err != nil {
 		return fmt.Errorf("Invalid Service Meta: %w", err) //nolint:staticcheck // Consul's text
 	}
 	if violations := append(d.resolvePortAndListViolations(source), d.meshViolations()...); len(violations) > 0 {
@@ -191,7 +181,7 @@ func (d *ServiceDefinition) normalizeAndValidate(source Source) error {
 	if err := d.sidecar.validateChecks(); err != nil {
 		return err
 	}
-	if err := d.sidecar.validateMeta(); err != nil {
+	if err := api.ValidateServiceMeta(d.sidecar.Kind, d.sidecar.Meta); err != nil {
 		return fmt.Errorf("Invalid SidecarService: %w", err) //nolint:staticcheck // Consul's text
 	}
 	violations := d.sidecar.resolvePortAndListViolations(source)
@@ -279,42 +269,6 @@ func (d *ServiceDefinition) resolvePortAndListViolations(source Source) (violati
 		violations = append(violations, d.Proxy.modeViolations()...)
 	}
 	return violations
-}
-
-func validateWeights(w *api.Weights) error {
-	switch {
-	case w.Passing < 1:
-		return errors.New("Passing must be greater than 0") //nolint:staticcheck // Consul's text
-	case w.Warning < 0:
-		return errors.New("Warning must be greater or equal than 0") //nolint:staticcheck // Consul's text
-	case w.Passing > maxWeight || w.Warning > maxWeight:
-		return fmt.Errorf("DNS Weight must be between 0 and %d", maxWeight) // Consul's text
-	}
-	return nil
-}
-
-// wanFederationMetaKey is the only reserved metadata key that clients can set, on mesh gateways.
-const wanFederationMetaKey = "consul-wan-federation"
-
-func (d *ServiceDefinition) validateMeta() error {
-	if len(d.Meta) > maxMetaPairs {
-		return fmt.Errorf("Node metadata cannot contain more than %d key/value pairs", maxMetaPairs) // Consul's text
-	}
-	for k, v := range d.Meta {
-		switch {
-		case k == "":
-			return errors.New("Couldn't load metadata pair ('', '" + v + "'): Key cannot be blank") // Consul's text
-		case !metaKeyPattern().MatchString(k):
-			return fmt.Errorf("Couldn't load metadata pair ('%s', '%s'): Key contains invalid characters", k, v) //nolint:staticcheck // Consul's text
-		case strings.HasPrefix(k, api.ReservedMetaPrefix) && (k != wanFederationMetaKey || d.Kind != api.KindMeshGateway):
-			return fmt.Errorf("Couldn't load metadata pair ('%s', '%s'): Key prefix '%s' is reserved for internal use", k, v, api.ReservedMetaPrefix) //nolint:staticcheck // Consul's text
-		case len(k) > maxMetaKeyLen:
-			return fmt.Errorf("Couldn't load metadata pair ('%s', '%s'): Key is too long (limit: %d characters)", k, v, maxMetaKeyLen) //nolint:staticcheck // Consul's text
-		case len(v) > maxMetaValueLen:
-			return fmt.Errorf("Couldn't load metadata pair ('%s', '%s'): Value is too long (limit: %d characters)", k, v, maxMetaValueLen) //nolint:staticcheck // Consul's text
-		}
-	}
-	return nil
 }
 
 // AllChecks returns all checks of the service, Check first. It ignores a Check without any value,

@@ -4,9 +4,7 @@ import (
 	"cmp"
 	"encoding/json"
 	"fmt"
-	"net"
 	"slices"
-	"strconv"
 	"strings"
 
 	"github.com/ctl-sh/ctl/internal/agent/checks"
@@ -103,42 +101,31 @@ func (a *AccessLogs) UnmarshalJSON(b []byte) error {
 }
 
 // meshViolations returns the service mesh rules that the definition violates.
-func (d *ServiceDefinition) meshViolations() (violations Violations) {
-	native, noPort := d.Connect != nil && d.Connect.Native, d.Port == 0 && d.SocketPath == ""
-	if d.Kind == api.KindConnectProxy {
-		proxy := cmp.Or(d.Proxy, &Proxy{})
-		if noPort && d.parent == "" { // State selects the port of a sidecar
-			violations = append(violations, "Port or SocketPath must be set for a "+api.KindConnectProxy)
-		}
-		switch proxy.DestinationServiceName {
-		case "":
-			violations = append(violations, "Proxy.DestinationServiceName must be non-empty for Connect proxy services")
-		case "*":
-			violations = append(violations, "Proxy.DestinationServiceName must not be a wildcard for Connect proxy services")
-		}
-		if native {
-			violations = append(violations, "A Proxy cannot also be Connect Native, only typical services")
-		}
-		violations = append(violations, upstreamViolations(proxy.Upstreams)...)
-		violations = append(violations, exposeViolations(proxy.Expose.Paths)...)
+func (d *ServiceDefinition) meshViolations() Violations {
+	p := cmp.Or(d.Proxy, &Proxy{})
+	m := api.MeshService[json.RawMessage]{
+		Kind:                   d.Kind,
+		Port:                   d.Port,
+		SocketPath:             d.SocketPath,
+		Native:                 d.Connect != nil && d.Connect.Native,
+		IsSidecar:              d.parent != "",
+		DestinationServiceName: p.DestinationServiceName,
+		DestinationServiceID:   p.DestinationServiceID,
+		LocalServiceAddress:    p.LocalServiceAddress,
+		LocalServicePort:       p.LocalServicePort,
+		LocalServiceSocketPath: p.LocalServiceSocketPath,
 	}
-	if isGatewayKind(d.Kind) {
-		violations = d.gatewayViolations()
+	if d.Connect != nil && d.Connect.SidecarService != nil {
+		s := d.Connect.SidecarService
+		m.Sidecar = &api.MeshSidecar{ID: s.ID, HasSidecar: s.Connect != nil && s.Connect.SidecarService != nil}
 	}
-	if native && noPort {
-		violations = append(violations, "Port or SocketPath must be set for a Connect native service.")
+	for _, u := range p.Upstreams {
+		m.Upstreams = append(m.Upstreams, api.Upstream[json.RawMessage](u))
 	}
-	if d.Connect == nil || d.Connect.SidecarService == nil {
-		return violations
+	for _, path := range p.Expose.Paths {
+		m.ExposePaths = append(m.ExposePaths, api.ExposePath(path))
 	}
-	sidecar := d.Connect.SidecarService
-	if sidecar.ID != "" {
-		violations = append(violations, "A SidecarService cannot specify an ID as this is managed by the agent")
-	}
-	if sidecar.Connect != nil && sidecar.Connect.SidecarService != nil {
-		violations = append(violations, "A SidecarService cannot have a nested SidecarService")
-	}
-	return violations
+	return m.Violations()
 }
 
 // RestrictedSettings inspects the proxy settings of the service and of its sidecar. It is not part of Validate, because
@@ -217,97 +204,4 @@ func (p *Proxy) withoutEmptyObjects() *Proxy {
 		c.AccessLogs = nil
 	}
 	return &c
-}
-
-// gatewayViolations returns the rules that the definition of a gateway violates.
-func (d *ServiceDefinition) gatewayViolations() (violations Violations) {
-	if d.Port == 0 && (d.Kind == api.KindMeshGateway || d.Kind == api.KindTerminatingGateway) {
-		violations = append(violations, "Port must be non-zero for a "+d.Kind)
-	}
-	if d.Connect != nil && d.Connect.SidecarService != nil {
-		violations = append(violations, "A "+d.Kind+" cannot have a sidecar service defined")
-	}
-	p := cmp.Or(d.Proxy, &Proxy{})
-	for _, field := range []struct {
-		name string
-		set  bool
-	}{
-		{"DestinationServiceName", p.DestinationServiceName != ""},
-		{"DestinationServiceID", p.DestinationServiceID != ""},
-		{"LocalServiceAddress", p.LocalServiceAddress != ""},
-		{"LocalServicePort", p.LocalServicePort != 0},
-		{"LocalServiceSocketPath", p.LocalServiceSocketPath != ""},
-		{"Upstreams", len(p.Upstreams) > 0},
-	} {
-		if field.set {
-			violations = append(violations, fmt.Sprintf("The Proxy.%s configuration is invalid for a %s", field.name, d.Kind))
-		}
-	}
-	return violations
-}
-
-// firstViolation returns the first rule that the upstream violates by itself, or "".
-func (u *Upstream) firstViolation() string {
-	switch otherPartition := u.DestinationPartition != "" && u.DestinationPartition != "default"; {
-	case otherPartition && u.DestinationPeer != "":
-		return "upstreams must target peers in the same partition as the service"
-	case otherPartition && u.Datacenter != "":
-		return "upstreams cannot target another datacenter in non default partition"
-	case u.DestinationType != api.UpstreamTypeService && u.DestinationType != api.UpstreamTypePreparedQuery:
-		return fmt.Sprintf("unknown upstream destination type: %q", u.DestinationType)
-	case u.DestinationName == "":
-		return "upstream destination name cannot be empty"
-	case u.DestinationName == "*" && !u.CentrallyConfigured:
-		return "upstream destination name cannot be a wildcard"
-	case u.DestinationPeer != "" && u.Datacenter != "":
-		return "upstream cannot specify both destination peer and datacenter"
-	case u.LocalBindPort == 0 && u.LocalBindSocketPath == "" && !u.CentrallyConfigured:
-		return "upstream local bind port or local socket path must be defined and nonzero"
-	case u.LocalBindPort != 0 && u.LocalBindSocketPath != "" && !u.CentrallyConfigured:
-		return "only one of upstream local bind port or local socket path can be defined and nonzero"
-	}
-	return ""
-}
-
-func upstreamViolations(upstreams []Upstream) (violations Violations) {
-	destinations, addresses := map[string]bool{}, map[string]bool{}
-	for _, u := range upstreams {
-		if violation := u.firstViolation(); violation != "" {
-			violations = append(violations, violation)
-			continue
-		}
-		destination := fmt.Sprintf("type=%q, name=%q, partition=%q, namespace=%q, peer=%q, datacenter=%q",
-			u.DestinationType, u.DestinationName, u.DestinationPartition, u.DestinationNamespace, u.DestinationPeer, u.Datacenter)
-		if destinations[destination] {
-			violations = append(violations, "upstreams cannot contain duplicates of ["+destination+"]")
-			continue
-		}
-		destinations[destination] = true
-		address := cmp.Or(u.LocalBindSocketPath, net.JoinHostPort(cmp.Or(u.LocalBindAddress, loopback), strconv.Itoa(u.LocalBindPort)))
-		if addresses[address] && !u.CentrallyConfigured {
-			violations = append(violations, fmt.Sprintf("upstreams cannot contain duplicates by local bind address and port or unix path; %q is specified twice", address))
-		}
-		addresses[address] = true
-	}
-	return violations
-}
-
-func exposeViolations(paths []ExposePath) (violations Violations) {
-	ports := map[int]bool{}
-	for _, p := range paths {
-		if p.Path == "" {
-			violations = append(violations, "expose.paths: empty path exposed")
-		}
-		if ports[p.ListenerPort] {
-			violations = append(violations, "expose.paths: duplicate listener ports exposed")
-		}
-		ports[p.ListenerPort] = true
-		if p.ListenerPort < 1 || p.ListenerPort > 65535 {
-			violations = append(violations, fmt.Sprintf("expose.paths: invalid listener port: %d", p.ListenerPort))
-		}
-		if protocol := strings.ToLower(p.Protocol); protocol != "" && protocol != "http" && protocol != "http2" {
-			violations = append(violations, fmt.Sprintf("protocol '%s' not supported for path: %s, must be in: [http http2]", protocol, p.Path))
-		}
-	}
-	return violations
 }
