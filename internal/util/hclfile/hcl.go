@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"strings"
 
+	"github.com/hashicorp/hcl"
 	"github.com/hashicorp/hcl/hcl/ast"
 	"github.com/hashicorp/hcl/hcl/parser"
 	"github.com/hashicorp/hcl/hcl/scanner"
@@ -49,6 +50,23 @@ func parseHCL(source string, data []byte, out *Report) (v Value, ok bool) {
 		return Value{}, false
 	}
 	return Value{At: Origin{Source: source, Line: 1, Col: 1}, Data: o}, true
+}
+
+// ParseLenient parses HCL or JSON as the HCL library does, and returns false if that fails. Unlike File.Parse, it
+// accepts trailing commas in JSON and silently drops the rest of an object after some syntax errors. Values in JSON have
+// no positions, and null is the empty string.
+func ParseLenient(text string) (v Value, ok bool) {
+	defer func() {
+		if recover() != nil {
+			v, ok = Value{}, false
+		}
+	}()
+	file, err := hcl.Parse(text)
+	if err != nil {
+		return Value{}, false
+	}
+	o, err := hclReader{}.convertObject(file.Node.(*ast.ObjectList), 0)
+	return Value{Data: o}, err == nil
 }
 
 // findDanglingAssignment reports whether the file's last key has no value, and where. The parser ignores such a key

@@ -1,7 +1,7 @@
 // Package rules parses the ACL rule language, in HCL and JSON, and evaluates a token's rules.
 //
-// Source: the public documentation of the rule language. Rules with an unknown resource, level or field are rejected,
-// because a misspelled deny rule would otherwise allow access.
+// Source: the public documentation of the rule language, and the decisions of a running Consul. Unknown resources and
+// fields are ignored as they are there, unless they contain "deny": a misspelled deny rule would allow access.
 package rules
 
 import (
@@ -12,6 +12,7 @@ import (
 	"github.com/ctl-sh/ctl/internal/state/acl/authz"
 	"github.com/ctl-sh/ctl/internal/util/failure"
 	"github.com/ctl-sh/ctl/internal/util/hclfile"
+	"github.com/ctl-sh/ctl/internal/util/lazyregexp"
 	"github.com/ctl-sh/ctl/internal/util/suggest"
 )
 
@@ -50,6 +51,9 @@ type Rule struct {
 	Intentions Level
 	// Line is the rule's 1-based line number in its policy.
 	Line int
+
+	// capitalized and intentionsCapitalized are set if Level and Intentions were written with capital letters.
+	capitalized, intentionsCapitalized bool
 }
 
 // String returns the rule in HCL, on one line.
@@ -57,14 +61,19 @@ func (r Rule) String() string {
 	if !namedResources[r.Resource] {
 		return fmt.Sprintf("%s = %q", r.Resource, r.Level)
 	}
-	kind := string(r.Resource)
-	if r.Prefix {
-		kind += "_prefix"
-	}
+	kind := r.keyword()
 	if r.Intentions != 0 {
 		return fmt.Sprintf("%s %q { policy = %q, intentions = %q }", kind, r.Name, r.Level, r.Intentions)
 	}
 	return fmt.Sprintf("%s %q { policy = %q }", kind, r.Name, r.Level)
+}
+
+// keyword returns the word that starts the rule, such as key_prefix.
+func (r Rule) keyword() string {
+	if r.Prefix {
+		return string(r.Resource) + "_prefix"
+	}
+	return string(r.Resource)
 }
 
 // namedResources contains the resources in the rule language, and whether rules for them have names.
@@ -95,30 +104,22 @@ func topLevelKeywords() (all []string) {
 	return all
 }
 
-const (
-	// maxTextBytes is the maximum size of a policy's rules. Parse time is quadratic in the size.
-	maxTextBytes = 128 << 10
-	// maxDepth is the maximum number of nested brackets. Rules need 3; the time to parse them doubles with each.
-	maxDepth = 8
-)
+// maxDepth is the maximum number of nested brackets. Rules need 3; the time to parse them doubles with each.
+const maxDepth = 8
 
-// maxBracketDepth returns the deepest bracket nesting in text, outside of strings.
+// stringOrCommentRegexp matches the parts of a text in which brackets do not count.
+var stringOrCommentRegexp = lazyregexp.New(`"(\\.|[^"\\\n])*"|(#|//).*|(?s:/\*.*?\*/)`)
+
+// maxBracketDepth returns the deepest bracket nesting in text, outside of strings and comments.
 func maxBracketDepth(text string) (maxSeen int) {
-	open, quoted := 0, false
-	for i := 0; i < len(text); i++ {
-		switch c := text[i]; {
-		case c == '\n':
-			quoted = false // it was a quote in a comment: strings end on their line
-		case quoted && c == '\\':
-			i++
-		case c == '"':
-			quoted = !quoted
-		case quoted:
-		case c == '[' || c == '{':
+	open := 0
+	for _, c := range stringOrCommentRegexp().ReplaceAllString(text, "") {
+		switch c {
+		case '[', '{':
 			open++
 			maxSeen = max(maxSeen, open)
-		case c == ']' || c == '}':
-			open--
+		case ']', '}':
+			open = max(open-1, 0)
 		}
 	}
 	return maxSeen
@@ -127,32 +128,51 @@ func maxBracketDepth(text string) (maxSeen int) {
 // Parse parses a policy's rules, in HCL or JSON, and returns them in source order. It fails with failure.Invalid,
 // reporting the line and column of the first error.
 func Parse(text string) ([]Rule, error) {
-	switch n := maxBracketDepth(text); {
-	case len(text) > maxTextBytes:
-		return nil, failure.Newf(failure.Invalid, "Failed to parse ACL rules: %d bytes exceed the limit of %d; split the "+
-			"rules across multiple policies", len(text), maxTextBytes)
-	case n > maxDepth:
+	if n := maxBracketDepth(text); n > maxDepth {
 		return nil, failure.Newf(failure.Invalid, "Failed to parse ACL rules: %d nested brackets exceed the limit of %d", n, maxDepth)
 	}
 	var report hclfile.Report
 	v, ok := hclfile.File{Name: "rules", Format: "hcl", Data: []byte(text)}.Parse(&report)
-	if !ok {
-		for _, p := range report.Problems {
-			return nil, failure.Newf(failure.Invalid, "Failed to parse ACL rules: At %d:%d: %s", p.Where.Line, p.Where.Col, p.What)
-		}
+	if !ok && len(report.Problems) == 0 {
 		return nil, nil // an empty text
 	}
 	var p parser
+	if !ok {
+		// Consul tolerates some syntax errors, and may then drop part of the text.
+		v, ok = hclfile.ParseLenient(text)
+		if !ok || countDenies(v) < strings.Count(strings.ToLower(text), `"deny"`) {
+			return nil, p.syntaxError(report.Problems[0].Where, "%s", report.Problems[0].What)
+		}
+	}
 	root, ok := v.Data.(hclfile.Object)
 	if !ok {
 		return nil, p.syntaxError(v.At, "rules must be an object, not %s", v.Describe())
 	}
-	for _, m := range root {
+	for _, m := range lastOfEach(root, func(word string) bool { return isUnnamedResource(authz.Resource(word)) }) {
 		if err := p.parseResource(m); err != nil {
 			return nil, err
 		}
 	}
 	return p.rules, nil
+}
+
+// countDenies returns the number of strings in v that are the level deny.
+func countDenies(v hclfile.Value) (n int) {
+	switch data := v.Data.(type) {
+	case string:
+		if strings.EqualFold(data, "deny") {
+			n++
+		}
+	case []hclfile.Value:
+		for _, x := range data {
+			n += countDenies(x)
+		}
+	case hclfile.Object:
+		for _, m := range data {
+			n += countDenies(m.Value)
+		}
+	}
+	return n
 }
 
 type parser struct{ rules []Rule }
@@ -166,29 +186,44 @@ func (*parser) invalidPolicyError(kind string, at hclfile.Origin, format string,
 	return failure.Newf(failure.Invalid, "Invalid %s policy: at %d:%d: %s", kind, at.Line, at.Col, fmt.Sprintf(format, args...))
 }
 
+// lastOfEach returns the members of o that have an effect. If a key for which isSingle is true is repeated, in any
+// case, the last value wins.
+func lastOfEach(o hclfile.Object, isSingle func(word string) bool) (kept hclfile.Object) {
+	seen := map[string]bool{}
+	for _, m := range slices.Backward(o) {
+		if word := strings.ToLower(m.Key); !seen[word] {
+			seen[word] = isSingle(word)
+			kept = append(kept, m)
+		}
+	}
+	slices.Reverse(kept)
+	return kept
+}
+
+func isUnnamedResource(r authz.Resource) bool {
+	hasNames, known := namedResources[r]
+	return known && !hasNames
+}
+
 // parseResource parses one top-level field: a resource with its level, or with named rules.
 func (p *parser) parseResource(m hclfile.Member) error {
 	word := strings.ToLower(m.Key)
-	if slices.Contains(enterpriseResources, word) {
+	name, prefix := strings.CutSuffix(word, "_prefix")
+	r := Rule{Resource: authz.Resource(name), Prefix: prefix, Line: m.Value.At.Line}
+	switch {
+	case namedResources[r.Resource]:
+		return p.parseNamedRules(r, m.Value)
+	case !prefix && isUnnamedResource(r.Resource):
+		level, capitalized, err := p.parseLevel(word, m.Value, r)
+		if r.Level = level; level == Deny || level != 0 && !capitalized { // Consul ignores capitalized levels here
+			p.rules = append(p.rules, r)
+		}
+		return err
+	case countDenies(m.Value) > 0 && !slices.Contains(enterpriseResources, word):
+		return p.syntaxError(m.KeyAt, "unknown resource %q%s", m.Key, suggest.Hint(word, topLevelKeywords()))
+	default:
 		return nil
 	}
-	name, prefix := strings.CutSuffix(word, "_prefix")
-	r := Rule{Resource: authz.Resource(name), Prefix: prefix}
-	hasNames, known := namedResources[r.Resource]
-	if !known || prefix && !hasNames {
-		return p.syntaxError(m.KeyAt, "unknown resource %q%s", m.Key, suggest.Hint(word, topLevelKeywords()))
-	}
-	if hasNames {
-		return p.parseNamedRules(r, m.Value)
-	}
-	level, at, err := p.parseLevel(word, m.Value, r)
-	if err != nil {
-		return err
-	}
-	r.Level, r.Line = level, at.Line
-	// If a policy sets the resource more than once, the last value wins.
-	p.rules = append(slices.DeleteFunc(p.rules, func(x Rule) bool { return x.Resource == r.Resource }), r)
-	return nil
 }
 
 // parseNamedRules parses the rules for a resource with names. They are in objects or lists of objects, whose keys are
@@ -208,10 +243,14 @@ func (p *parser) parseNamedRules(r Rule, v hclfile.Value) error {
 	}
 	for _, m := range o {
 		r.Name, r.Line = m.Key, m.KeyAt.Line
-		if _, literal := m.Value.Data.(string); literal {
-			return p.syntaxError(m.KeyAt, `%s requires a name, as in %s "NAME" { %s = … }`, r.Resource, r.Resource, m.Key)
+		body := m.Value
+		if _, literal := body.Data.(string); literal {
+			if !strings.EqualFold(m.Key, "policy") || countDenies(body) > 0 {
+				return p.syntaxError(m.KeyAt, `%s requires a name, as in %s "NAME" { %s = … }`, r.Resource, r.Resource, m.Key)
+			}
+			body.Data = hclfile.Object{m} // in Consul, key { policy = "read" } is a rule for the key "policy"
 		}
-		if err := p.parseRuleBody(r, m.Value, m.KeyAt); err != nil {
+		if err := p.parseRuleBody(r, body, m.KeyAt); err != nil {
 			return err
 		}
 	}
@@ -219,58 +258,55 @@ func (p *parser) parseNamedRules(r Rule, v hclfile.Value) error {
 }
 
 // parseRuleBody parses the fields of a named rule. at is the position of the name.
-func (p *parser) parseRuleBody(r Rule, v hclfile.Value, at hclfile.Origin) error {
+func (p *parser) parseRuleBody(named Rule, v hclfile.Value, at hclfile.Origin) error {
 	bodies, ok := v.Data.([]hclfile.Value)
 	if !ok {
 		bodies = []hclfile.Value{v}
 	}
+	kind := named.keyword()
 	for _, body := range bodies {
-		r.Level, r.Intentions = 0, 0
+		r := named
 		o, ok := body.Data.(hclfile.Object)
 		if !ok {
-			return p.invalidPolicyError(string(r.Resource), body.At, "the rule for %q must be an object, not %s", r.Name, body.Describe())
+			return p.invalidPolicyError(kind, body.At, "the rule for %q must be an object, not %s", r.Name, body.Describe())
 		}
-		for _, m := range o {
+		fields := []string{"policy", "intentions"}
+		for _, m := range lastOfEach(o, func(word string) bool { return slices.Contains(fields, word) }) {
 			var err error
 			switch word := strings.ToLower(m.Key); {
 			case word == "policy":
-				r.Level, _, err = p.parseLevel(string(r.Resource), m.Value, r)
+				r.Level, r.capitalized, err = p.parseLevel(kind, m.Value, r)
 			case word == "intentions" && r.Resource == authz.Service:
-				r.Intentions, _, err = p.parseLevel("service intentions", m.Value, Rule{})
-			case word == "sentinel": // ignored: belongs to another Consul edition
-			default:
-				if _, nested := m.Value.Data.(hclfile.Object); nested || isList(m.Value) {
-					return p.invalidPolicyError(string(r.Resource), m.KeyAt, "unexpected second name %q in rule", m.Key)
-				}
-				return p.invalidPolicyError(string(r.Resource), m.KeyAt, "the rule for %q has an unknown field %q%s", r.Name, m.Key, suggest.Hint(word, []string{"policy", "intentions"}))
+				r.Intentions, r.intentionsCapitalized, err = p.parseLevel("service intentions", m.Value, Rule{})
+			case word == "intentions", word == "sentinel": // only services have intentions; sentinel is another edition's
+			case countDenies(m.Value) > 0:
+				err = p.invalidPolicyError(kind, m.KeyAt, "the rule for %q has an unknown field %q%s", r.Name, m.Key, suggest.Hint(word, fields))
 			}
 			if err != nil {
 				return err
 			}
 		}
 		if r.Level == 0 {
-			return p.invalidPolicyError(string(r.Resource), at, "the rule for %q is missing the policy field", r.Name)
+			return p.invalidPolicyError(kind, at, "the rule for %q is missing the policy field", r.Name)
 		}
 		p.rules = append(p.rules, r)
 	}
 	return nil
 }
 
-func isList(v hclfile.Value) bool {
-	_, list := v.Data.([]hclfile.Value)
-	return list
-}
-
-// parseLevel parses a level that is valid for rules like r. kind names the rule in errors.
-func (p *parser) parseLevel(kind string, v hclfile.Value, r Rule) (Level, hclfile.Origin, error) {
-	text, ok := v.Data.(string)
-	l := levels[text]
-	if !ok || l == 0 || l == List && r.Resource != authz.Key {
+// parseLevel parses a level that is valid for rules like r; it is 0 for "" and null. kind names the rule in errors.
+func (p *parser) parseLevel(kind string, v hclfile.Value, r Rule) (l Level, capitalized bool, err error) {
+	if v.Data == nil || v.Data == "" {
+		return 0, false, nil
+	}
+	text, _ := v.Data.(string)
+	lower := strings.ToLower(text)
+	if l = levels[lower]; l == 0 || l == List && r.Resource != authz.Key {
 		valid := "read, write and deny"
 		if r.Resource == authz.Key {
 			valid = "read, list, write and deny"
 		}
-		return 0, v.At, p.invalidPolicyError(kind, v.At, "%s is not a valid access level; valid levels are %s", v.Describe(), valid)
+		return 0, false, p.invalidPolicyError(kind, v.At, "%s is not a valid access level; valid levels are %s", v.Describe(), valid)
 	}
-	return l, v.At, nil
+	return l, text != lower, nil
 }

@@ -25,10 +25,16 @@ func TestInvalidRulesAreRejected(t *testing.T) {
 		{`acl: "read"`, "Failed to parse ACL rules: At 1:4"},
 		{`key = 1`, "Failed to parse ACL rules: At 1:7"},
 		{`[]`, "Failed to parse ACL rules: At 1:1"},
-		{`key { policy = "read" }`, "key requires a name"},
+		{`key { policy = "deny" }`, "key requires a name"},
 		{"\n" + `serivce "a" { policy = "deny" }`, `At 2:1: unknown resource "serivce"; did you mean service?`},
 		{`service "a" { polciy = "deny" }`, `unknown field "polciy"; did you mean policy?`},
-		{`acl_prefix "" { policy = "read" }`, `unknown resource "acl_prefix"`},
+		{`acl_prefix "" { policy = "Deny" }`, `unknown resource "acl_prefix"`},
+		{`service "a" { policy = "write" intention = "deny" }`, `unknown field "intention"; did you mean intentions?`},
+		{`key "a" { policy = "read" key "b" { policy = "deny" } }`, `unknown field "key"`},
+		{`{"acl":"read" "operator":"deny"}`, "Failed to parse ACL rules: At 1:15"},
+		{`{"acl":"read"} {"operator":"deny"}`, "Failed to parse ACL rules: At 1:16"},
+		{`key "a" { policy = "" }`, "missing the policy field"},
+		{"# ]]]]\nx = [[[[[[[[[1]]]]]]]]]", "nested brackets"},
 	} {
 		_, err := Parse(c.text)
 		if err == nil || !strings.Contains(err.Error(), c.want) || !failure.Is(err, failure.Invalid) {
@@ -40,10 +46,35 @@ func TestInvalidRulesAreRejected(t *testing.T) {
 func TestIgnoredRules(t *testing.T) {
 	for _, text := range []string{
 		"", "{}", "# c", "// c\n/* c */", `identity "a" { policy = "read" }`, `partition "default" { mesh = "read" }`,
-		`namespace_prefix "" { acl = "write" }`,
+		`namespace_prefix "" { acl = "deny" }`, `bogus "a" { policy = "write" }`, `id = 1`, `acl = ""`, `{"acl":null}`, "{",
+		"# [[[[[[[[[[",
 	} {
 		if rules, err := Parse(text); err != nil || len(rules) != 0 {
 			t.Errorf("%s: %v, %v", text, rules, err)
+		}
+	}
+}
+
+// Consul ignores these deny rules.
+func TestCapitalizedDenyAlwaysWins(t *testing.T) {
+	rules, err := Parse(`operator = "Deny" key "a" { policy = "DENY" } key "a" { policy = "write" }`)
+	if err != nil {
+		t.Fatal(err)
+	}
+	s := NewSet([]Policy{{Rules: rules}}, true)
+	if s.Allow(authz.Operator, "", authz.Read) || s.Allow(authz.Key, "a", authz.Read) {
+		t.Errorf("%v allow a read, want none", rules)
+	}
+}
+
+func TestLargePolicies(t *testing.T) {
+	const n = 20_000
+	for _, text := range []string{
+		strings.Repeat(`key "a" { policy = "read" } acl = "read" # comment`+"\n", n),
+		`{"acl":"read","key":{` + strings.Repeat(`"a":{"policy":"read"},`, n) + "}}",
+	} {
+		if rules, err := Parse(text); len(rules) != n+1 || err != nil {
+			t.Errorf("%.60s…: got %d rules, %v; want %d", text, len(rules), err, n+1)
 		}
 	}
 }
@@ -103,6 +134,21 @@ func TestRecordedDecisions(t *testing.T) {
 		{`{"key":[{"a":[{"policy":"read"}]}]}`, "k:a=r"},
 		{`key = { "a" = { policy = "read" } }`, "k:a=r"},
 		{"key a { policy = \"read\", } # end", "k:a=r"},
+		{`key "a" { policy = "Read" } key "b" { policy = "LIST" } key "c" { policy = "Write" }`, "k:a=r k:b=rl k:c=rlw"},
+		{`key_prefix "" { policy = "write" } key "a" { policy = "Deny" }`, "k:a=-"},
+		{`key "a" { policy = "Write" } | key "a" { policy = "read" }`, "k:a=r"},
+		{`key "a" { policy = "Read" } key "a" { policy = "Write" }`, "k:a=r"},
+		{`acl = "Write" operator = "Read"`, "acl=- operator=-"},
+		{`service "a" { policy = "Write" }`, "s:a=rw i:a=-"},
+		{`service "a" { policy = "read" intentions = "Write" }`, "i:a=rw"},
+		{`service "a" { policy = "read" intentions = "" }`, "i:a=r"},
+		{`acl = "write" acl = ""`, "acl=-"},
+		{`acl = "x" acl = "read"`, "acl=r"},
+		{`key "a" { policy = "read" intentions = "deny" note = "x" }`, "k:a=r"},
+		{`key { policy = "read" }`, "k:policy=r k:a=-"},
+		{`key "a" { policy = "read" } acl =`, "k:a=r"},
+		{`{"key_prefix":{"":{"policy":"read",},"a":{"policy":"deny"},},}`, "k:b=r k:a=-"},
+		{`{"key":{"a":{"policy":"read"}} "acl":"read"}`, "k:a=r acl=-"},
 		{`default=allow`, "acl=- operator=rw keyring=rw mesh=rw peering=rw k:a=rlw s:a=rw i:a=rw n:a=rw g:a=rw e:a=rw"},
 		{`default=allow | operator = "deny"`, "operator=- mesh=- peering=- keyring=rw"},
 		{`default=allow | service "a" { policy = "write" }`, "s:a=rw i:a=r i:*=r"},

@@ -43,6 +43,8 @@ type grant struct {
 	level Level
 	// intentions is 0 if no rule sets it.
 	intentions Level
+	// intentionsRank is the precedence of intentions.
+	intentionsRank uint8
 	// policyName and rule identify the rule that set the level.
 	policyName string
 	rule       Rule
@@ -148,11 +150,27 @@ func (s *Set) decideWildcardIntention(n *ruleIndex, policies []Policy, a authz.A
 }
 
 func (g grant) mergeRule(policyName string, r Rule) grant {
-	if r.Level > g.level {
+	if r.Level.rank(r.capitalized) > g.level.rank(g.rule.capitalized) {
 		g.level, g.policyName, g.rule = r.Level, policyName, r
 	}
-	g.intentions = max(g.intentions, r.Intentions)
+	if rank := r.Intentions.rank(r.intentionsCapitalized); rank > g.intentionsRank {
+		g.intentions, g.intentionsRank = r.Intentions, rank
+	}
 	return g
+}
+
+// rank returns the precedence of a level among rules with the same name. In Consul, a level with capital letters loses
+// against any level in lower case, and the order decides among several. To never grant more, the lowest of them wins
+// here, and Deny always does.
+func (l Level) rank(capitalized bool) uint8 {
+	switch {
+	case l == 0:
+		return 0
+	case capitalized && l != Deny:
+		return uint8(Deny - l)
+	default:
+		return uint8(Deny + l)
+	}
 }
 
 // grantForRule returns the grant to which a rule belongs.
@@ -251,7 +269,7 @@ func (s *Set) intentionsLevel(g grant, hasRule bool) Level {
 		return s.fallback
 	case g.intentions != 0:
 		return g.intentions
-	case g.level == Deny:
+	case g.level == Deny, g.rule.capitalized: // as in Consul, "Read" and "Write" do not imply intentions
 		return Deny
 	default:
 		return Read
