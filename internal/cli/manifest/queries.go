@@ -36,7 +36,7 @@ type QueryTemplate struct {
 type QueryService struct {
 	// Service is the name of the service.
 	Service string
-	// SamenessGroup has no effect; agents store it.
+	// SamenessGroup is not supported and must be empty.
 	SamenessGroup string
 	// Failover lists the datacenters and peers to query if no instance matches.
 	Failover QueryFailover

@@ -1,9 +1,9 @@
 package preparedquery
 
 import (
-	"bytes"
 	"encoding/json"
 	"fmt"
+	"strings"
 	"time"
 
 	"github.com/ctl-sh/ctl/internal/api"
@@ -79,17 +79,7 @@ type DNS struct {
 	TTL string
 }
 
-// Parse decodes a definition in the public API's JSON format. It fails with BadRequest if it cannot be decoded, and
-// with Invalid, using the public API's message, if it fails validation that does not depend on the state.
-func Parse(body []byte) (*Definition, error) {
-	d := &Definition{}
-	decoder := json.NewDecoder(bytes.NewReader(body))
-	if err := decoder.Decode(d); err != nil {
-		return nil, failure.Newf(failure.BadRequest, "Request decode failed: %w", err)
-	}
-	return d, d.validate()
-}
-
+// validate fails with Invalid, using the public API's message, if a rule that does not depend on the state is violated.
 func (d *Definition) validate() error {
 	invalid := func(format string, args ...any) error {
 		return failure.Newf(failure.Invalid, "Invalid prepared query: "+format, args...)
@@ -106,6 +96,8 @@ func (d *Definition) validate() error {
 		return invalid("Bad NearestN '%d', must be >= 0", f.NearestN)
 	case len(f.Targets) > 0 && (f.NearestN != 0 || len(f.Datacenters) > 0):
 		return invalid("Targets cannot be populated with NearestN or Datacenters")
+	case d.Service.SamenessGroup != "":
+		return invalid("sameness-groups are an enterprise-only feature")
 	}
 	if d.DNS.TTL != "" {
 		ttl, err := time.ParseDuration(d.DNS.TTL)
@@ -113,7 +105,7 @@ func (d *Definition) validate() error {
 			return invalid("Bad DNS TTL '%s': %w", d.DNS.TTL, err)
 		}
 		if ttl < 0 {
-			return invalid("DNS TTL '%s' must be >=0", d.DNS.TTL)
+			return invalid("DNS TTL '%d', must be >=0", ttl)
 		}
 	}
 	return nil
@@ -127,7 +119,13 @@ func (d *Definition) ToRow() (*Query, error) {
 	if err != nil {
 		return nil, fmt.Errorf("encode prepared query: %w", err)
 	}
-	return &Query{ID: d.ID, Name: d.Name, Template: d.Template.Type != "", Session: d.Session, Definition: b}, nil
+	return &Query{
+		ID:         d.ID,
+		Name:       d.Name,
+		Template:   d.Template.Type != "",
+		Session:    strings.ToLower(d.Session),
+		Definition: b,
+	}, nil
 }
 
 // ParseDefinition returns the definition of the row, with its indexes.

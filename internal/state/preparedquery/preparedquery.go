@@ -61,8 +61,8 @@ func Module() store.Module {
 			New: func() codec.Message { return new(Query) },
 		}},
 		Commands: []store.Command{
-			store.NewCommand(TypeChange, "prepared-query.change", applyChange).WithFormat(2),
-			store.NewCommand(TypeCASChange, "prepared-query.checked", applyCASChange).WithFormat(4),
+			store.NewCommand(TypeChange, "prepared-query.change", applyChange).WithFormat(2).WithFieldsFormat(7),
+			store.NewCommand(TypeCASChange, "prepared-query.checked", applyCASChange).WithFormat(4).WithFieldsFormat(7),
 		},
 		Triggers: []store.Trigger{{Name: "prepared-query.queries-of-session", Table: session.Table, OnDelete: func(tx *store.WriteTxn, row any) error {
 			return removeSessionQueries(tx, row.(*session.Session).ID)
@@ -83,6 +83,39 @@ func removeSessionQueries(tx *store.WriteTxn, sessionID string) error {
 	return nil
 }
 
+// NewChange returns the change that writes a definition. It fails with Invalid if the definition is invalid, or if a
+// query of the other kind, template or not, has its name. The caller must validate the expressions of a template.
+func NewChange(tx *store.Txn, d *Definition) (*Change, error) {
+	if err := d.validate(); err != nil {
+		return nil, err
+	}
+	row, err := d.ToRow()
+	if err != nil {
+		return nil, err
+	}
+	if row.Name != "" {
+		same, err := lookupByName(tx, row.Name, !row.Template)
+		if err != nil {
+			return nil, err
+		}
+		if same != nil && same.ID != row.ID {
+			return nil, nameInUseError(row.Name)
+		}
+	}
+	return &Change{Query: *row, Validated: d.checkBasicTemplate() != nil}, nil
+}
+
+// RequiredFormat implements store.Extended.
+func (c *Change) RequiredFormat() uint64 {
+	if c.Validated {
+		return 7
+	}
+	return 0
+}
+
+// RequiredFormat implements store.Extended.
+func (c *CASChange) RequiredFormat() uint64 { return c.Change.RequiredFormat() }
+
 // applyChange applies a Change. It has no result.
 func applyChange(tx *store.WriteTxn, c *Change) (any, error) {
 	q := c.Query
@@ -95,6 +128,15 @@ func applyChange(tx *store.WriteTxn, c *Change) (any, error) {
 			return nil, nil
 		}
 		return nil, tx.Remove(Table, old)
+	}
+	if !c.Validated {
+		d, err := q.ParseDefinition()
+		if err != nil {
+			return nil, err
+		}
+		if err := d.checkBasicTemplate(); err != nil {
+			return nil, err
+		}
 	}
 	if err := validateAgainstState(tx.Txn, &q); err != nil {
 		return nil, err
@@ -130,26 +172,15 @@ func validateAgainstState(tx *store.Txn, q *Query) error {
 			return err
 		}
 	}
-	d, err := q.ParseDefinition()
-	if err != nil {
-		return err
-	}
-	if _, err := d.RenderTemplate(d.Name); err != nil {
-		return err
-	}
-	index, key := byName, strings.ToLower(q.Name)
-	if q.Template {
-		index, key = byTemplate, templateKey+key
-	}
 	if q.Name != "" || q.Template {
-		same, err := lookupQuery(tx, index, key)
+		same, err := lookupByName(tx, q.Name, q.Template)
 		switch {
 		case err != nil:
 			return err
 		case same != nil && same.ID != q.ID && q.Template && q.Name == "":
 			return failure.New(failure.Invalid, "a query template with an empty name already exists")
 		case same != nil && same.ID != q.ID:
-			return failure.Newf(failure.Invalid, "name '%s' aliases an existing query name", q.Name)
+			return nameInUseError(q.Name)
 		}
 	}
 	if q.Name == "" {
@@ -160,6 +191,18 @@ func validateAgainstState(tx *store.Txn, q *Query) error {
 		err = failure.Newf(failure.Invalid, "name '%s' aliases an existing query ID", q.Name)
 	}
 	return err
+}
+
+func nameInUseError(name string) error {
+	return failure.Newf(failure.Invalid, "name '%s' aliases an existing query name", name)
+}
+
+// lookupByName returns the template, or the query that is not a template, with exactly this name; or nil.
+func lookupByName(tx *store.Txn, name string, template bool) (*Query, error) {
+	if template {
+		return lookupQuery(tx, byTemplate, templateKey+strings.ToLower(name))
+	}
+	return lookupQuery(tx, byName, strings.ToLower(name))
 }
 
 func lookupQuery(tx *store.Txn, indexName, key string) (*Query, error) {
@@ -199,14 +242,18 @@ func List(ws store.WatchSet, tx *store.Txn) ([]*Query, query.Result, error) {
 }
 
 // Resolve returns the query that matches an ID or a name, or nil: the one with this ID, the one with this name, or the
-// template with the longest matching prefix.
+// template with the longest matching prefix. It fails with Invalid for the ID of a template, which needs a name.
 func Resolve(tx *store.Txn, idOrName string) (*Query, error) {
 	if idOrName == "" {
 		return nil, nil
 	}
 	name := strings.ToLower(idOrName)
-	for _, x := range [][2]string{{store.IndexID, idOrName}, {byName, name}} {
-		if q, err := lookupQuery(tx, x[0], x[1]); q != nil || err != nil {
+	for _, index := range []string{store.IndexID, byName} {
+		q, err := lookupQuery(tx, index, name)
+		if q != nil && q.Template {
+			return nil, failure.New(failure.Invalid, "prepared query templates can only be resolved up by name, not by ID")
+		}
+		if q != nil || err != nil {
 			return q, err
 		}
 	}

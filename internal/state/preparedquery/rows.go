@@ -29,4 +29,6 @@ type CASChange struct {
 type Change struct {
 	// Query contains all fields except the indexes.
 	Query Query `msg:"q"`
+	// Validated is set if the leader has validated a template that uses more than variables. Log format 7.
+	Validated bool `msg:"v,omitempty"`
 }

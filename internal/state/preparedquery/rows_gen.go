@@ -15,13 +15,31 @@ func (z *CASChange) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.AppendUint64(o, z.Index)
 	// string "c"
 	o = append(o, 0xa1, 0x63)
-	// map header, size 1
-	// string "q"
-	o = append(o, 0x81, 0xa1, 0x71)
-	o, err = z.Change.Query.MarshalMsg(o)
-	if err != nil {
-		err = msgp.WrapError(err, "Change", "Query")
-		return
+	// check for omitted fields
+	zb0002Len := uint32(2)
+	var zb0002Mask uint8 /* 2 bits */
+	_ = zb0002Mask
+	if z.Change.Validated == false {
+		zb0002Len--
+		zb0002Mask |= 0x2
+	}
+	// variable map header, size zb0002Len
+	o = append(o, 0x80|uint8(zb0002Len))
+
+	// skip if no fields are to be emitted
+	if zb0002Len != 0 {
+		// string "q"
+		o = append(o, 0xa1, 0x71)
+		o, err = z.Change.Query.MarshalMsg(o)
+		if err != nil {
+			err = msgp.WrapError(err, "Change", "Query")
+			return
+		}
+		if (zb0002Mask & 0x2) == 0 { // if not omitted
+			// string "v"
+			o = append(o, 0xa1, 0x76)
+			o = msgp.AppendBool(o, z.Change.Validated)
+		}
 	}
 	return
 }
@@ -71,6 +89,12 @@ func (z *CASChange) UnmarshalMsg(bts []byte) (o []byte, err error) {
 						err = msgp.WrapError(err, "Change", "Query")
 						return
 					}
+				case "v":
+					z.Change.Validated, bts, err = msgp.ReadBoolBytes(bts)
+					if err != nil {
+						err = msgp.WrapError(err, "Change", "Validated")
+						return
+					}
 				default:
 					bts, err = msgp.Skip(bts)
 					if err != nil {
@@ -93,20 +117,38 @@ func (z *CASChange) UnmarshalMsg(bts []byte) (o []byte, err error) {
 
 // Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
 func (z *CASChange) Msgsize() (s int) {
-	s = 1 + 2 + msgp.Uint64Size + 2 + 1 + 2 + z.Change.Query.Msgsize()
+	s = 1 + 2 + msgp.Uint64Size + 2 + 1 + 2 + z.Change.Query.Msgsize() + 2 + msgp.BoolSize
 	return
 }
 
 // MarshalMsg implements msgp.Marshaler
 func (z *Change) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
-	// map header, size 1
-	// string "q"
-	o = append(o, 0x81, 0xa1, 0x71)
-	o, err = z.Query.MarshalMsg(o)
-	if err != nil {
-		err = msgp.WrapError(err, "Query")
-		return
+	// check for omitted fields
+	zb0001Len := uint32(2)
+	var zb0001Mask uint8 /* 2 bits */
+	_ = zb0001Mask
+	if z.Validated == false {
+		zb0001Len--
+		zb0001Mask |= 0x2
+	}
+	// variable map header, size zb0001Len
+	o = append(o, 0x80|uint8(zb0001Len))
+
+	// skip if no fields are to be emitted
+	if zb0001Len != 0 {
+		// string "q"
+		o = append(o, 0xa1, 0x71)
+		o, err = z.Query.MarshalMsg(o)
+		if err != nil {
+			err = msgp.WrapError(err, "Query")
+			return
+		}
+		if (zb0001Mask & 0x2) == 0 { // if not omitted
+			// string "v"
+			o = append(o, 0xa1, 0x76)
+			o = msgp.AppendBool(o, z.Validated)
+		}
 	}
 	return
 }
@@ -135,6 +177,12 @@ func (z *Change) UnmarshalMsg(bts []byte) (o []byte, err error) {
 				err = msgp.WrapError(err, "Query")
 				return
 			}
+		case "v":
+			z.Validated, bts, err = msgp.ReadBoolBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Validated")
+				return
+			}
 		default:
 			bts, err = msgp.Skip(bts)
 			if err != nil {
@@ -149,7 +197,7 @@ func (z *Change) UnmarshalMsg(bts []byte) (o []byte, err error) {
 
 // Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
 func (z *Change) Msgsize() (s int) {
-	s = 1 + 2 + z.Query.Msgsize()
+	s = 1 + 2 + z.Query.Msgsize() + 2 + msgp.BoolSize
 	return
 }
 

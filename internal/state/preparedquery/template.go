@@ -1,150 +1,101 @@
 package preparedquery
 
 import (
-	"encoding/json"
 	"fmt"
+	"maps"
 	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 
 	"github.com/ctl-sh/ctl/internal/util/failure"
+	"github.com/ctl-sh/ctl/internal/util/lazyregexp"
 )
 
-// templateVars are the values of the variables in a template for a requested name.
-type templateVars struct {
-	full, prefix string
-	match        []string // groups of the regular expression; nil if it does not match
+// Compile validates the template's type and returns its regular expression.
+func (t *Template) Compile() (*regexp.Regexp, error) {
+	if t.Type != NamePrefixMatch {
+		return nil, failure.Newf(failure.Invalid, "Bad Template.Type '%s'", t.Type)
+	}
+	pattern, err := regexp.Compile(t.Regexp)
+	if err != nil {
+		return nil, failure.Newf(failure.Invalid, "Bad Regexp: %w", err)
+	}
+	return pattern, nil
 }
 
-// evalExpression returns the value of an expression such as "name.full" or "match(1)".
-func (v *templateVars) evalExpression(expression string) (string, error) {
-	switch expression {
-	case "name.full":
-		return v.full, nil
-	case "name.prefix":
-		return v.prefix, nil
-	case "name.suffix":
-		return v.full[min(len(v.prefix), len(v.full)):], nil
-	case "agent.segment":
-		return "", nil // the only segment has no name
-	}
-	if group, ok := strings.CutPrefix(expression, "match("); ok {
-		n, err := strconv.Atoi(strings.TrimSpace(strings.TrimSuffix(group, ")")))
-		if err != nil || !strings.HasSuffix(group, ")") {
-			return "", fmt.Errorf("match requires a group number, as in match(1), not %q", expression)
-		}
-		if n < 0 || n >= len(v.match) {
-			return "", nil
-		}
-		return v.match[n], nil
-	}
-	if name, _, call := strings.Cut(expression, "("); call {
-		return "", fmt.Errorf("unknown function called: %s", name)
-	}
-	return "", fmt.Errorf("unknown variable accessed: %s", expression)
-}
-
-// interpolateString replaces the expressions in text, which have the form ${name.full}. $${ is an escaped ${.
-func (v *templateVars) interpolateString(text string) (string, error) {
-	var out strings.Builder
-	for rest := text; ; {
-		i := strings.Index(rest, "${")
-		if i < 0 {
-			out.WriteString(rest)
-			return out.String(), nil
-		}
-		if i > 0 && rest[i-1] == '$' {
-			out.WriteString(rest[:i-1] + "${")
-			rest = rest[i+2:]
-			continue
-		}
-		out.WriteString(rest[:i])
-		end := strings.IndexByte(rest[i:], '}')
-		if end < 0 {
-			return "", fmt.Errorf("1:%d: expected \"}\" but found end of string", len(text)+1)
-		}
-		value, err := v.evalExpression(strings.TrimSpace(rest[i+2 : i+end]))
+// ReplaceStrings returns a copy of s in which replace was applied to every string, except for map keys. It fails with
+// Invalid on the first error.
+func (s Service) ReplaceStrings(replace func(string) (string, error)) (_ Service, err error) {
+	one := func(field, text string) string {
 		if err != nil {
-			return "", fmt.Errorf("1:%d: %w", len(text)-len(rest)+i+3, err)
+			return ""
 		}
-		out.WriteString(value)
-		rest = rest[i+end+1:]
+		replaced, cause := replace(text)
+		if cause != nil {
+			err = failure.Newf(failure.Invalid, "Bad evaluation for '%s' in Service.%s: %w", text, field, cause)
+		}
+		return replaced
 	}
+	list := func(field string, texts []string) []string {
+		texts = slices.Clone(texts)
+		for i, text := range texts {
+			texts[i] = one(fmt.Sprintf("%s[%d]", field, i), text)
+		}
+		return texts
+	}
+	values := func(field string, texts map[string]string) map[string]string {
+		texts = maps.Clone(texts)
+		for _, key := range slices.Sorted(maps.Keys(texts)) {
+			texts[key] = one(field+"["+key+"]", texts[key])
+		}
+		return texts
+	}
+	s.Service = one("Service", s.Service)
+	s.SamenessGroup = one("SamenessGroup", s.SamenessGroup)
+	s.Failover.Datacenters = list("Failover.Datacenters", s.Failover.Datacenters)
+	s.Failover.Targets = slices.Clone(s.Failover.Targets)
+	for i, t := range s.Failover.Targets {
+		field := fmt.Sprintf("Failover.Targets[%d].", i)
+		s.Failover.Targets[i] = Target{one(field+"Peer", t.Peer), one(field+"Datacenter", t.Datacenter)}
+	}
+	s.IgnoreCheckIDs = list("IgnoreCheckIDs", s.IgnoreCheckIDs)
+	s.Near = one("Near", s.Near)
+	s.Tags = list("Tags", s.Tags)
+	s.NodeMeta = values("NodeMeta", s.NodeMeta)
+	s.ServiceMeta = values("ServiceMeta", s.ServiceMeta)
+	s.Peer = one("Peer", s.Peer)
+	return s, err
 }
 
-// interpolateValue replaces the expressions in all strings in value, including in lists and map values.
-func (v *templateVars) interpolateValue(fieldPath string, value any) (any, error) {
-	var err error
-	switch value := value.(type) {
-	case string:
-		text, err := v.interpolateString(value)
-		if err != nil {
-			return nil, fmt.Errorf("Bad evaluation for '%s' in %s: %w", value, fieldPath, err) //nolint:staticcheck // text of the public API
+// checkBasicTemplate fails if d is a template that servers before log format 7 reject: they know only variables and
+// match with a constant argument. Log entries without Change.Validated must keep this outcome.
+func (d *Definition) checkBasicTemplate() error {
+	if d.Template.Type == "" {
+		return nil
+	}
+	if _, err := d.Template.Compile(); err != nil {
+		return err
+	}
+	_, err := d.Service.ReplaceStrings(func(text string) (string, error) {
+		for _, found := range expressionRegexp().FindAllStringSubmatch(text, -1) {
+			if found[0] != "$${" && (found[2] == "" || !isBasicExpression(strings.TrimSpace(found[1]))) {
+				return "", fmt.Errorf("unsupported expression %s", found[0])
+			}
 		}
 		return text, nil
-	case []any:
-		for i := range value {
-			if value[i], err = v.interpolateValue(fmt.Sprintf("%s[%d]", fieldPath, i), value[i]); err != nil {
-				return nil, err
-			}
-		}
-	case map[string]any:
-		for key := range value {
-			if value[key], err = v.interpolateValue(fieldPath+"."+key, value[key]); err != nil {
-				return nil, err
-			}
-		}
-	}
-	return value, nil
+	})
+	return err
 }
 
-// RenderTemplate returns the definition for a requested name: a template with its variables replaced, or any other
-// definition unchanged. It fails with Invalid if the template has errors, which do not depend on the name.
-func (d *Definition) RenderTemplate(name string) (*Definition, error) {
-	if d.Template.Type == "" {
-		return d, nil
+// expressionRegexp matches an escaped ${, or an expression and its closing brace.
+var expressionRegexp = lazyregexp.New(`\$\$\{|\$\{([^}]*)(\}?)`)
+
+func isBasicExpression(expression string) bool {
+	if argument, ok := strings.CutPrefix(expression, "match("); ok {
+		argument, closed := strings.CutSuffix(argument, ")")
+		_, err := strconv.Atoi(strings.TrimSpace(argument))
+		return closed && err == nil
 	}
-	invalid := func(err error) error {
-		return failure.Newf(failure.Invalid, "failed compiling template: %w", err)
-	}
-	if d.Template.Type != NamePrefixMatch {
-		return nil, invalid(fmt.Errorf("Bad Template.Type '%s'", d.Template.Type)) //nolint:staticcheck // text of the public API
-	}
-	v := templateVars{full: name, prefix: d.Name}
-	if d.Template.Regexp != "" {
-		r, err := regexp.Compile(d.Template.Regexp)
-		if err != nil {
-			return nil, invalid(fmt.Errorf("Bad Regexp: %w", err)) //nolint:staticcheck // text of the public API
-		}
-		v.match = r.FindStringSubmatch(name)
-	}
-	b, err := json.Marshal(&d.Service)
-	if err != nil {
-		return nil, fmt.Errorf("encode prepared query: %w", err)
-	}
-	var texts any
-	if err := json.Unmarshal(b, &texts); err != nil {
-		return nil, fmt.Errorf("decode prepared query: %w", err)
-	}
-	if texts, err = v.interpolateValue("Service", texts); err != nil {
-		return nil, invalid(err)
-	}
-	if b, err = json.Marshal(texts); err != nil {
-		return nil, fmt.Errorf("encode prepared query: %w", err)
-	}
-	rendered := *d
-	rendered.Service = Service{}
-	if err := json.Unmarshal(b, &rendered.Service); err != nil {
-		return nil, fmt.Errorf("decode prepared query: %w", err)
-	}
-	if d.Template.RemoveEmptyTags {
-		kept := rendered.Service.Tags[:0]
-		for _, tag := range rendered.Service.Tags {
-			if tag != "" {
-				kept = append(kept, tag)
-			}
-		}
-		rendered.Service.Tags = kept
-	}
-	return &rendered, nil
+	return slices.Contains([]string{"name.full", "name.prefix", "name.suffix", "agent.segment"}, expression)
 }

@@ -1,9 +1,11 @@
 package preparedqueryapi_test
 
 import (
+	"net/http/httptest"
 	"strings"
 	"testing"
 
+	"github.com/ctl-sh/ctl/internal/api"
 	"github.com/ctl-sh/ctl/internal/state/acl/authz"
 	"github.com/ctl-sh/ctl/internal/state/acl/rules/rulestest"
 	"github.com/ctl-sh/ctl/internal/state/preparedquery"
@@ -25,9 +27,9 @@ func TestQueryPermissions(t *testing.T) {
 		name, rules, method, path, fields string
 		want                              int
 	}{
-		{"no name and no token", "", "POST", "", `"Session":"S"`, 403},
+		{"no name and no token", "", "POST", "", `"Session":"s"`, 403},
 		{"no name and a missing session", "", "POST", "", `"Session":"none"`, 403},
-		{"no name and the session's permission", owner, "POST", "", `"Session":"S"`, 200},
+		{"no name and the session's permission", owner, "POST", "", `"Session":"s"`, 200},
 		{"only the ID of a query without a name", "", "DELETE", "/NAMELESS", "", 403},
 		{"a name for that query", exact, "PUT", "/NAMELESS", `"Name":"web"`, 403},
 		{"its owner deletes it", owner, "DELETE", "/NAMELESS", "", 200},
@@ -44,10 +46,10 @@ func TestQueryPermissions(t *testing.T) {
 			t.Parallel()
 			s := newTestDatacenter(t, "dc1")
 			s.registerInstance("n1", "db", "passing")
-			if _, err := s.Apply(t.Context(), session.TypeCreate, &session.Creation{Session: session.Session{ID: "S", Node: "n1"}}); err != nil {
+			if _, err := s.Apply(t.Context(), session.TypeCreate, &session.Creation{Session: session.Session{ID: "s", Node: "n1"}}); err != nil {
 				t.Fatal(err)
 			}
-			ids := strings.NewReplacer("NAMELESS", s.createQuery(queryJSON(`"Session":"S"`)), "NAMED", s.createQuery(queryJSON(`"Name":"secret"`)))
+			ids := strings.NewReplacer("NAMELESS", s.createQuery(queryJSON(`"Session":"s"`)), "NAMED", s.createQuery(queryJSON(`"Name":"secret"`)))
 			s.Resolver = &rulestest.Policy{Rules: tt.rules}
 			status, body := s.do(tt.method, ids.Replace(tt.path), queryJSON(tt.fields))
 			if status != tt.want || strings.Contains(body, "secret") || strings.Contains(body, "n1") {
@@ -73,6 +75,22 @@ func TestQueryIsRenamedBetweenAuthorizationAndApply(t *testing.T) {
 		tx, _ := s.db.Read()
 		if q, err := preparedquery.Resolve(tx, "other"); status != 403 || q == nil || err != nil {
 			t.Errorf("%s: got %d %s and the query %v, %v; want 403 and the renamed query", method, status, body, q, err)
+		}
+	}
+}
+
+func TestFilteredHeaderUsesTheTokenOfTheQuery(t *testing.T) {
+	t.Parallel()
+	s := newTestDatacenter(t, "dc1")
+	s.registerInstance("n1", "db", "passing")
+	s.createQuery(queryJSON(`"Name":"own","Token":"t"`))
+	s.createQuery(queryJSON(`"Name":"none"`))
+	s.Resolver = &rulestest.Policy{Rules: `service "db" { policy = "read" }`}
+	for name, want := range map[string]string{"own": "true", "none": ""} {
+		w := httptest.NewRecorder()
+		s.mux.ServeHTTP(w, httptest.NewRequest("GET", "/v1/query/"+name+"/execute", nil))
+		if got := w.Header().Get(api.FilteredHeader); got != want || w.Code != 200 {
+			t.Errorf("%s without a token: got %d and the header %q, want 200 and %q", name, w.Code, got, want)
 		}
 	}
 }

@@ -7,6 +7,7 @@ import (
 	"encoding/json"
 	"math/rand/v2"
 	"net"
+	"net/http"
 	"slices"
 	"strconv"
 	"strings"
@@ -72,7 +73,7 @@ func (a *preparedQueryAPI) lookupAndRenderQuery(ctx context.Context, r *httpapi.
 	if d, err = q.ParseDefinition(); err != nil {
 		return nil, meta, err
 	}
-	d, err = d.RenderTemplate(name)
+	d, err = renderTemplate(d, name)
 	return d, meta, err
 }
 
@@ -80,7 +81,19 @@ func newResponseMetadata(meta query.Meta, filtered bool) httpapi.Metadata {
 	return httpapi.Metadata{Index: 1, LastContact: meta.LastContact, KnownLeader: meta.KnownLeader, ConsistencyLevel: meta.Mode.String(), ResultsFilteredByACLs: filtered}
 }
 
+// parseLimit returns the limit parameter, or 0.
+func parseLimit(r *httpapi.Request) (int, error) {
+	limit, err := strconv.Atoi(cmp.Or(r.Query.Get("limit"), "0"))
+	if err != nil {
+		return 0, failure.Newf(failure.Invalid, "Bad limit: %w", err)
+	}
+	return limit, nil
+}
+
 func (a *preparedQueryAPI) handleExplainQuery(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+	if _, err := parseLimit(r); err != nil {
+		return nil, err
+	}
 	d, meta, err := a.lookupAndRenderQuery(ctx, r)
 	if err != nil {
 		return nil, err
@@ -103,23 +116,20 @@ func (a *preparedQueryAPI) handleExplainQuery(ctx context.Context, r *httpapi.Re
 }
 
 func (a *preparedQueryAPI) handleExecuteQuery(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+	limit, err := parseLimit(r)
+	if err != nil {
+		return nil, err
+	}
+	connect, err := strconv.ParseBool(cmp.Or(r.Query.Get("connect"), "false"))
+	if err != nil {
+		return nil, failure.Newf(failure.Invalid, "Error parsing 'connect' value: %w", err)
+	}
 	d, meta, err := a.lookupAndRenderQuery(ctx, r)
 	if err != nil {
 		return nil, err
 	}
-	j := queryExecution{Service: d.Service, From: r.Query.Get(httpapi.TranslateOutsideParam)}
-	if text := r.Query.Get("limit"); text != "" {
-		if j.Limit, err = strconv.Atoi(text); err != nil {
-			return nil, failure.Newf(failure.Invalid, "Bad limit: %w", err)
-		}
-	}
-	if text := r.Query.Get("connect"); text != "" {
-		connect, err := strconv.ParseBool(text)
-		if err != nil {
-			return nil, failure.Newf(failure.Invalid, "Error parsing 'connect' value: %w", err)
-		}
-		j.Service.Connect = j.Service.Connect || connect
-	}
+	j := queryExecution{Service: d.Service, Limit: limit, From: r.Query.Get(httpapi.TranslateOutsideParam)}
+	j.Service.Connect = j.Service.Connect || connect
 	if j.Near, err = a.resolveNearNode(r, cmp.Or(r.Query.Get("near"), d.Service.Near)); err != nil {
 		return nil, err
 	}
@@ -135,9 +145,14 @@ func (a *preparedQueryAPI) handleExecuteQuery(ctx context.Context, r *httpapi.Re
 	if !found {
 		a.executeFailover(ctx, &j, token, &out)
 	}
-	r.Visible(!filtered)
+	r.Visible(!out.ResultsFilteredByACLs)
 	meta.Index = 1
-	return &httpapi.Response{Meta: &meta, Body: &out}, nil
+	resp := &httpapi.Response{Meta: &meta, Body: &out}
+	if out.ResultsFilteredByACLs && r.Options.Token == "" && d.Token != "" { // Visible sets the header only if the request has a token
+		resp.Header = http.Header{}
+		resp.Header.Set(api.FilteredHeader, "true")
+	}
+	return resp, nil
 }
 
 // handleExecuteForRemoteDC executes a query on behalf of a server in another datacenter.
@@ -221,9 +236,9 @@ func (a *preparedQueryAPI) executeInLocalDC(ctx context.Context, j *queryExecuti
 		if outside {
 			h.Instance = catalogapi.WithWANAddresses(h.Instance)
 		}
-		rows[i] = instanceResponse{h.Node, catalogapi.ServiceResponse(h.Service), make([]any, len(h.Checks))}
-		for k, c := range h.Checks {
-			rows[i].Checks[k] = catalogapi.CheckResponse(c)
+		rows[i] = instanceResponse{h.Node, catalogapi.ServiceResponse(h.Service), nil}
+		for _, c := range h.Checks {
+			rows[i].Checks = append(rows[i].Checks, catalogapi.CheckResponse(c))
 		}
 	}
 	nodes, err = json.Marshal(rows)
@@ -272,7 +287,8 @@ func containsLabels(labels catalog.Labels, wanted map[string]string) bool {
 	return true
 }
 
-// executeFailover queries other datacenters and peers in order, until one has matching instances.
+// executeFailover queries other datacenters and peers in order, until one has matching instances. out names the
+// last one that responded.
 func (a *preparedQueryAPI) executeFailover(ctx context.Context, j *queryExecution, token string, out *executeResponse) {
 	remoteJob := *j
 	remoteJob.Near, remoteJob.Service.Peer = "", "" // each target determines its peer
@@ -284,8 +300,11 @@ func (a *preparedQueryAPI) executeFailover(ctx context.Context, j *queryExecutio
 		out.Failovers++
 		if t.Peer != "" {
 			remoteJob.Service.Peer = t.Peer
-			if nodes, found, _, err := a.executeInLocalDC(ctx, &remoteJob, token); err == nil && found {
-				out.Nodes, out.Datacenter, out.PeerName = nodes, "", t.Peer
+			nodes, found, filtered, err := a.executeInLocalDC(ctx, &remoteJob, token)
+			if err == nil {
+				out.Nodes, out.Datacenter, out.PeerName, out.ResultsFilteredByACLs = nodes, "", t.Peer, filtered
+			}
+			if found {
 				return
 			}
 			continue
@@ -295,8 +314,9 @@ func (a *preparedQueryAPI) executeFailover(ctx context.Context, j *queryExecutio
 			a.Logger.Warn("failed to execute prepared query in remote datacenter", "datacenter", t.Datacenter, "service", j.Service.Service, logging.KeyError, err)
 			continue
 		}
+		out.Datacenter, out.PeerName = t.Datacenter, ""
 		if len(nodes) > 0 && !bytes.Equal(nodes, []byte("[]")) {
-			out.Nodes, out.Datacenter, out.PeerName = nodes, t.Datacenter, ""
+			out.Nodes = nodes
 			return
 		}
 	}
@@ -307,8 +327,8 @@ func (a *preparedQueryAPI) executeFailover(ctx context.Context, j *queryExecutio
 func (a *preparedQueryAPI) failoverTargets(f *preparedquery.Failover) (list []preparedquery.Target) {
 	known := a.Datacenters()
 	add := func(t preparedquery.Target) {
-		isRemote := t.Datacenter != "" && t.Datacenter != a.Datacenter && slices.Contains(known, t.Datacenter)
-		if (t.Peer != "" || isRemote) && !slices.Contains(list, t) {
+		isRemote := t.Datacenter != a.Datacenter && slices.Contains(known, t.Datacenter)
+		if (isRemote || t.Peer != "" && t.Datacenter == "") && !slices.Contains(list, t) {
 			list = append(list, t)
 		}
 	}

@@ -10,6 +10,7 @@ import (
 	"context"
 	"fmt"
 	"net/http"
+	"strings"
 
 	"github.com/google/uuid"
 
@@ -69,9 +70,9 @@ func (a *preparedQueryAPI) handleListQueries(ctx context.Context, r *httpapi.Req
 }
 
 func (a *preparedQueryAPI) handleGetQuery(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
-	id := r.PathValue("id")
-	if len(id) != 36 {
-		return nil, failure.New(failure.Invalid, "failed prepared query lookup: index error: UUID must be 36 characters")
+	id, err := endpoint.ParseLookupID("prepared query", r.PathValue("id"))
+	if err != nil {
+		return nil, err
 	}
 	return a.serveDefinitions(ctx, r, func(ws store.WatchSet, tx *store.Txn) ([]*preparedquery.Query, query.Result, error) {
 		q, res, err := preparedquery.Get(ws, tx, id)
@@ -122,46 +123,48 @@ func (a *preparedQueryAPI) serveDefinitions(ctx context.Context, r *httpapi.Requ
 }
 
 func (a *preparedQueryAPI) handleCreateQuery(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
-	d, err := preparedquery.Parse(r.Body)
-	if err != nil {
+	d := &preparedquery.Definition{}
+	if err := r.DecodeBody(d, false); err != nil {
 		return nil, err
 	}
-	r.SetDecoded(d)
 	if d.ID != "" {
 		return nil, failure.New(failure.Invalid, "ID must be empty when creating a new prepared query")
 	}
 	d.ID = uuid.NewString()
-	row, err := a.buildAuthorizedRow(ctx, r, d)
+	if err := a.authorizeDefinition(ctx, r, d); err != nil {
+		return nil, err
+	}
+	change, err := a.newChange(d)
 	if err != nil {
 		return nil, err
 	}
-	if _, err := a.Applier.Apply(ctx, preparedquery.TypeChange, &preparedquery.Change{Query: *row}); err != nil {
+	if _, err := a.Applier.Apply(ctx, preparedquery.TypeChange, change); err != nil {
 		return nil, wrapApplyError(err)
 	}
 	return &httpapi.Response{Body: struct{ ID string }{d.ID}}, nil
 }
 
 func (a *preparedQueryAPI) handleUpdateQuery(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
-	d, err := preparedquery.Parse(r.Body)
-	if err != nil {
+	d := &preparedquery.Definition{}
+	if len(r.Body) > 0 {
+		if err := r.DecodeBody(d, false); err != nil {
+			return nil, err
+		}
+	}
+	if err := a.authorizeDefinition(ctx, r, d); err != nil {
 		return nil, err
 	}
-	d.ID = r.PathValue("id")
-	row, err := a.buildAuthorizedRow(ctx, r, d)
-	if err != nil {
-		return nil, err
-	}
-	return &httpapi.Response{}, a.replaceOrDeleteQuery(ctx, r, row)
+	return &httpapi.Response{}, a.replaceOrDeleteQuery(ctx, r, d)
 }
 
 func (a *preparedQueryAPI) handleDeleteQuery(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
-	return &httpapi.Response{}, a.replaceOrDeleteQuery(ctx, r, &preparedquery.Query{ID: r.PathValue("id")})
+	return &httpapi.Response{}, a.replaceOrDeleteQuery(ctx, r, nil)
 }
 
-// replaceOrDeleteQuery overwrites an existing query or, if row has no definition, deletes it. The log entry contains
+// replaceOrDeleteQuery overwrites an existing query or, if d is nil, deletes it. The log entry contains
 // the ModifyIndex of the version that was authorized, so that it does not affect a query that was renamed or deleted
 // meanwhile. If the request has the parameter cas, the query must have this ModifyIndex.
-func (a *preparedQueryAPI) replaceOrDeleteQuery(ctx context.Context, r *httpapi.Request, row *preparedquery.Query) error {
+func (a *preparedQueryAPI) replaceOrDeleteQuery(ctx context.Context, r *httpapi.Request, d *preparedquery.Definition) error {
 	auth, err := a.Authz.Resolve(ctx, r.Options.Token)
 	if err != nil {
 		return err
@@ -170,9 +173,12 @@ func (a *preparedQueryAPI) replaceOrDeleteQuery(ctx context.Context, r *httpapi.
 	if err != nil {
 		return err
 	}
-	change := preparedquery.Change{Query: *row}
+	id, err := endpoint.ParseLookupID("prepared query", r.PathValue("id"))
+	if err != nil {
+		return err
+	}
 	for {
-		old, err := a.getExistingQuery(ctx, row.ID)
+		old, err := a.getExistingQuery(ctx, id)
 		if err != nil {
 			return err
 		}
@@ -182,13 +188,20 @@ func (a *preparedQueryAPI) replaceOrDeleteQuery(ctx context.Context, r *httpapi.
 		if cas != nil && *cas != old.ModifyIndex {
 			return preparedquery.ConflictError(*cas)
 		}
-		_, err = a.Applier.Apply(ctx, preparedquery.TypeCASChange, &preparedquery.CASChange{Index: old.ModifyIndex, Change: change})
+		change := &preparedquery.Change{Query: preparedquery.Query{ID: id}}
+		if d != nil {
+			d.ID = id
+			if change, err = a.newChange(d); err != nil {
+				return err
+			}
+		}
+		_, err = a.Applier.Apply(ctx, preparedquery.TypeCASChange, &preparedquery.CASChange{Index: old.ModifyIndex, Change: *change})
 		switch {
 		case cas != nil:
 		case failure.Is(err, failure.Conflict):
 			continue
 		case failure.Is(err, failure.Unsupported): // older servers cannot check the index
-			_, err = a.Applier.Apply(ctx, preparedquery.TypeChange, &change)
+			_, err = a.Applier.Apply(ctx, preparedquery.TypeChange, change)
 		}
 		return wrapApplyError(err)
 	}
@@ -214,27 +227,25 @@ func (a *preparedQueryAPI) getExistingQuery(ctx context.Context, id string) (q *
 	return q, err
 }
 
-// buildAuthorizedRow returns the row for a definition. It fails with failure.PermissionDenied unless the token can
-// write all names that the query matches: a template matches every name that begins with its own.
-func (a *preparedQueryAPI) buildAuthorizedRow(ctx context.Context, r *httpapi.Request, d *preparedquery.Definition) (*preparedquery.Query, error) {
+// authorizeDefinition fails with failure.PermissionDenied unless the token can write all names that the query matches:
+// a template matches every name that begins with its own.
+func (a *preparedQueryAPI) authorizeDefinition(ctx context.Context, r *httpapi.Request, d *preparedquery.Definition) error {
 	auth, err := a.Authz.Resolve(ctx, r.Options.Token)
-	if err != nil {
-		return nil, err
-	}
-	row, err := d.ToRow()
-	switch {
+	switch template := d.Template.Type != ""; {
 	case err != nil:
-		return nil, err
-	case row.Template && !auth.AllowPrefix(authz.Query, row.Name, authz.Write):
-		return nil, fmt.Errorf("%w (a template requires this permission on all names with this prefix)", authz.DeniedError(auth, authz.Query, row.Name, authz.Write))
-	case row.Template:
-		return row, nil
-	case row.Name == "":
-		return row, a.authorizeSessionWrite(ctx, auth, row.Session)
-	case !auth.Allow(authz.Query, row.Name, authz.Write):
-		return nil, authz.DeniedError(auth, authz.Query, row.Name, authz.Write)
+		return err
+	case template && !auth.AllowPrefix(authz.Query, d.Name, authz.Write):
+		return fmt.Errorf("%w (a template requires this permission on all names with this prefix)", authz.DeniedError(auth, authz.Query, d.Name, authz.Write))
+	case template:
+		return nil
+	case d.Name == "" && d.Session == "":
+		return nil // invalid
+	case d.Name == "":
+		return a.authorizeSessionWrite(ctx, auth, strings.ToLower(d.Session))
+	case !auth.Allow(authz.Query, d.Name, authz.Write):
+		return authz.DeniedError(auth, authz.Query, d.Name, authz.Write)
 	default:
-		return row, nil
+		return nil
 	}
 }
 

@@ -182,7 +182,7 @@ func TestDefinitionsReadAsTheyWereSent(t *testing.T) {
 		{"GET", "/" + strings.Repeat("0", 36), 404, "Query not found"},
 		{"GET", "/no/execute", 404, "Query not found"},
 		{"GET", "/no/explain", 404, "Query not found"},
-		{"DELETE", "/no", 500, "Cannot modify non-existent prepared query: 'no'"},
+		{"DELETE", "/no", 500, "failed prepared query lookup: index error: UUID must be 36 characters"},
 		{"DELETE", "/" + id, 200, ""},
 		{"GET", "", 200, "[]"},
 	} {
@@ -319,7 +319,7 @@ func TestFailover(t *testing.T) {
 		{`{"Datacenters":["dc1","nowhere","dc3","dc3","dc4"]}`, "", "n7 dc4 2", "dc3 dc4"},
 		{`{"NearestN":2,"Datacenters":["dc3","dc4"]}`, "", "n7 dc4 3", "dc2 dc3 dc4"},
 		{`{"NearestN":9}`, "", "n7 dc4 3", "dc2 dc3 dc4"},
-		{`{"Datacenters":["dc4","dc2"]}`, "dc4", "dc1 2", "dc4 dc2"},
+		{`{"Datacenters":["dc4","dc2"]}`, "dc4", "dc2 2", "dc4 dc2"},
 		{`{"Targets":[{"Peer":"p"},{"Datacenter":"dc4"}]}`, "", "n7 dc4 2", "dc4"},
 	} {
 		s.queried, s.down = nil, map[string]bool{c.down: true}
