@@ -187,12 +187,18 @@ func newACLRoleKind() Kind {
 	}
 }
 
-// sortLists sorts the lists, whose order is insignificant.
+// sortLists sorts the lists, whose order is insignificant, and merges duplicates as servers do.
 func (r *Role) sortLists() {
 	slices.SortFunc(r.Policies, func(a, b PolicyName) int { return cmp.Compare(a.Name, b.Name) })
 	r.Policies = slices.Compact(r.Policies)
-	for i := range r.ServiceIdentities {
-		slices.Sort(r.ServiceIdentities[i].Datacenters)
+	services := map[string][]string{}
+	for _, s := range r.ServiceIdentities {
+		services[s.ServiceName] = append(services[s.ServiceName], s.Datacenters...)
+	}
+	r.ServiceIdentities = nil
+	for name, datacenters := range services {
+		slices.Sort(datacenters)
+		r.ServiceIdentities = append(r.ServiceIdentities, ServiceIdentity{name, slices.Compact(datacenters)})
 	}
 	for i := range r.TemplatedPolicies {
 		slices.Sort(r.TemplatedPolicies[i].Datacenters)
@@ -200,6 +206,8 @@ func (r *Role) sortLists() {
 	sortByJSON(r.ServiceIdentities)
 	sortByJSON(r.NodeIdentities)
 	sortByJSON(r.TemplatedPolicies)
+	r.NodeIdentities = slices.Compact(r.NodeIdentities)
+	r.TemplatedPolicies = slices.CompactFunc(r.TemplatedPolicies, func(a, b TemplatedPolicy) bool { return equalSpecs(a, b) })
 }
 
 // sortByJSON sorts structs by their canonical form.

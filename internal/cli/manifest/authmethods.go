@@ -13,7 +13,7 @@ import (
 
 // AuthMethod is the spec of an auth method, with its binding rules, which have no names of their own.
 type AuthMethod struct {
-	// Type is jwt, kubernetes or aws-iam.
+	// Type is jwt or kubernetes.
 	Type        string
 	DisplayName string
 	Description string
@@ -71,7 +71,7 @@ func (authMethodKind) Canonicalize(name string, spec json.RawMessage) (json.RawM
 		err = errInvalidName
 	}
 	if err == nil && m.Type == "" {
-		err = errors.New("Type is missing; expected jwt, kubernetes or aws-iam") //nolint:staticcheck // a field name
+		err = errors.New("Type is missing; expected jwt or kubernetes") //nolint:staticcheck // a field name
 	}
 	return encodeCanonical(m), err
 }

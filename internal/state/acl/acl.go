@@ -11,6 +11,7 @@ package acl
 import (
 	"crypto/sha256"
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/ctl-sh/ctl/internal/api"
@@ -71,17 +72,40 @@ func Module() store.Module {
 			store.NewCommand(TypeStart, "acl.start", applyCreateBuiltIns).WithFormat(2),
 			store.NewCommand(TypePhase, "acl.phase", applyRolloutPhase).WithFormat(2),
 			store.NewCommand(TypeBootstrap, "acl.bootstrap", applyBootstrap).WithFormat(2),
-			store.NewCommand(TypePolicy, "acl.policy", applyPolicy).WithFormat(2),
+			store.NewCommand(TypePolicy, "acl.policy", applyPolicy).WithFormat(2).WithFieldsFormat(7),
 			store.NewCommand(TypeRole, "acl.role", applyRole).WithFormat(2),
-			store.NewCommand(TypeToken, "acl.token", applyToken).WithFormat(2),
+			store.NewCommand(TypeToken, "acl.token", applyToken).WithFormat(2).WithFieldsFormat(7),
 			store.NewCommand(TypeDeleteTokens, "acl.token-end", applyDeleteTokens).WithFormat(2),
 			store.NewCommand(TypeAuthMethod, "acl.auth-method", applyAuthMethod).WithFormat(2),
 			store.NewCommand(TypeBindingRule, "acl.binding-rule", applyBindingRule).WithFormat(2),
 			store.NewCommand(TypeLegacyReplicate, "acl.copy", applyReplicationBatch).WithFormat(4),
-			store.NewCommand(TypeReplicate, "acl.replicate", applyReplicationKeepingLinks).WithFormat(6),
-			store.NewCommand(TypeCASChange, "acl.checked", applyCASChange).WithFormat(4),
+			store.NewCommand(TypeReplicate, "acl.replicate", applyReplicationKeepingLinks).WithFormat(6).WithFieldsFormat(7),
+			store.NewCommand(TypeCASChange, "acl.checked", applyCASChange).WithFormat(4).WithFieldsFormat(7),
 		},
 	}
+}
+
+// RequiredFormat implements store.Extended.
+func (c *PolicyChange) RequiredFormat() uint64 { return format7If(c.TrailingSlash) }
+
+// RequiredFormat implements store.Extended.
+func (c *CASChange) RequiredFormat() uint64 {
+	return format7If(c.Policy != nil && c.Policy.TrailingSlash)
+}
+
+// RequiredFormat implements store.Extended.
+func (c *TokenChange) RequiredFormat() uint64 { return format7If(c.Token.ExpiresText != "") }
+
+// RequiredFormat implements store.Extended.
+func (b *ReplicationBatch) RequiredFormat() uint64 {
+	return format7If(slices.ContainsFunc(b.Tokens, func(t Token) bool { return t.ExpiresText != "" }))
+}
+
+func format7If(usesNewFields bool) uint64 {
+	if usesNewFields {
+		return 7
+	}
+	return 0
 }
 
 // newTable declares a table whose primary key is the result of id.

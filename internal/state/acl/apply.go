@@ -151,7 +151,7 @@ func applyPolicy(tx *store.WriteTxn, c *PolicyChange) (any, error) {
 		}
 		return nil, tx.Remove(TablePolicies, old)
 	}
-	if err := validatePolicyName(p.Name, builtin); err != nil {
+	if err := validatePolicyName(p.Name, builtin, c.TrailingSlash); err != nil {
 		return nil, err
 	}
 	same, _, err := PolicyByName(nil, tx.Txn, p.Name)
@@ -407,7 +407,7 @@ func applyToken(tx *store.WriteTxn, c *TokenChange) (any, error) {
 		return nil, err
 	}
 	t.SecretID, t.AuthMethod, t.Expires, t.Created = old.SecretID, old.AuthMethod, old.Expires, old.Created
-	t.CreateIndex, t.ModifyIndex = old.CreateIndex, tx.Index
+	t.ExpiresText, t.CreateIndex, t.ModifyIndex = old.ExpiresText, old.CreateIndex, tx.Index
 	return nil, tx.Put(TableTokens, &t)
 }
 

@@ -41,6 +41,8 @@ func ExpandToken(ws store.WatchSet, tx *store.Txn, t *Token) (e ExpandedToken, e
 				e.addPolicy(p)
 			}
 		}
+	}
+	for _, g := range grants {
 		for _, s := range g.ServiceIdentities {
 			e.addPolicy(syntheticPolicy("service identity", s.ServiceName, s.renderRules(), s.Datacenters))
 		}

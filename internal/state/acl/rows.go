@@ -45,7 +45,7 @@ type TemplatedPolicy struct {
 
 // TemplateVariables contains the values that a template needs.
 type TemplateVariables struct {
-	Name string `msg:"n,omitempty" json:",omitempty"`
+	Name string `msg:"n,omitempty" json:"name,omitempty"`
 }
 
 // Grants contains all sources of a token's or role's rules.
@@ -77,8 +77,10 @@ type Token struct {
 	// AuthMethod is the method of the login that created the token, or "".
 	AuthMethod string `msg:"h,omitempty"`
 	// Expires and Created are Unix times in nanoseconds. Expires is 0 if the token does not expire.
-	Expires     int64  `msg:"e,omitempty"`
-	Created     int64  `msg:"t"`
+	Expires int64 `msg:"e,omitempty"`
+	Created int64 `msg:"t"`
+	// ExpiresText is the expiration time as the client wrote it, if that differs from Expires in UTC. Log format 7.
+	ExpiresText string `msg:"w,omitempty" json:"-"`
 	CreateIndex uint64 `msg:"x"`
 	ModifyIndex uint64 `msg:"m"`
 }
@@ -162,6 +164,8 @@ type Bootstrap struct {
 type PolicyChange struct {
 	Op     Op     `msg:"o"`
 	Policy Policy `msg:"p"`
+	// TrailingSlash allows a name that ends with a slash. Log format 7.
+	TrailingSlash bool `msg:"s,omitempty"`
 }
 
 // RoleChange is the body of the log entry that creates, replaces or deletes a role.

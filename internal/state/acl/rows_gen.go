@@ -608,15 +608,9 @@ func (z *CASChange) MarshalMsg(b []byte) (o []byte, err error) {
 	if z.Policy == nil {
 		o = msgp.AppendNil(o)
 	} else {
-		// map header, size 2
-		// string "o"
-		o = append(o, 0x82, 0xa1, 0x6f)
-		o = msgp.AppendUint8(o, uint8(z.Policy.Op))
-		// string "p"
-		o = append(o, 0xa1, 0x70)
-		o, err = z.Policy.Policy.MarshalMsg(o)
+		o, err = z.Policy.MarshalMsg(o)
 		if err != nil {
-			err = msgp.WrapError(err, "Policy", "Policy")
+			err = msgp.WrapError(err, "Policy")
 			return
 		}
 	}
@@ -692,43 +686,10 @@ func (z *CASChange) UnmarshalMsg(bts []byte) (o []byte, err error) {
 				if z.Policy == nil {
 					z.Policy = new(PolicyChange)
 				}
-				var zb0002 uint32
-				zb0002, bts, err = msgp.ReadMapHeaderBytes(bts)
+				bts, err = z.Policy.UnmarshalMsg(bts)
 				if err != nil {
 					err = msgp.WrapError(err, "Policy")
 					return
-				}
-				for zb0002 > 0 {
-					zb0002--
-					field, bts, err = msgp.ReadMapKeyZC(bts)
-					if err != nil {
-						err = msgp.WrapError(err, "Policy")
-						return
-					}
-					switch msgp.UnsafeString(field) {
-					case "o":
-						{
-							var zb0003 uint8
-							zb0003, bts, err = msgp.ReadUint8Bytes(bts)
-							if err != nil {
-								err = msgp.WrapError(err, "Policy", "Op")
-								return
-							}
-							z.Policy.Op = Op(zb0003)
-						}
-					case "p":
-						bts, err = z.Policy.Policy.UnmarshalMsg(bts)
-						if err != nil {
-							err = msgp.WrapError(err, "Policy", "Policy")
-							return
-						}
-					default:
-						bts, err = msgp.Skip(bts)
-						if err != nil {
-							err = msgp.WrapError(err, "Policy")
-							return
-						}
-					}
 				}
 			}
 		case "r":
@@ -742,14 +703,14 @@ func (z *CASChange) UnmarshalMsg(bts []byte) (o []byte, err error) {
 				if z.Role == nil {
 					z.Role = new(RoleChange)
 				}
-				var zb0004 uint32
-				zb0004, bts, err = msgp.ReadMapHeaderBytes(bts)
+				var zb0002 uint32
+				zb0002, bts, err = msgp.ReadMapHeaderBytes(bts)
 				if err != nil {
 					err = msgp.WrapError(err, "Role")
 					return
 				}
-				for zb0004 > 0 {
-					zb0004--
+				for zb0002 > 0 {
+					zb0002--
 					field, bts, err = msgp.ReadMapKeyZC(bts)
 					if err != nil {
 						err = msgp.WrapError(err, "Role")
@@ -758,13 +719,13 @@ func (z *CASChange) UnmarshalMsg(bts []byte) (o []byte, err error) {
 					switch msgp.UnsafeString(field) {
 					case "o":
 						{
-							var zb0005 uint8
-							zb0005, bts, err = msgp.ReadUint8Bytes(bts)
+							var zb0003 uint8
+							zb0003, bts, err = msgp.ReadUint8Bytes(bts)
 							if err != nil {
 								err = msgp.WrapError(err, "Role", "Op")
 								return
 							}
-							z.Role.Op = Op(zb0005)
+							z.Role.Op = Op(zb0003)
 						}
 					case "r":
 						bts, err = z.Role.Role.UnmarshalMsg(bts)
@@ -792,14 +753,14 @@ func (z *CASChange) UnmarshalMsg(bts []byte) (o []byte, err error) {
 				if z.Method == nil {
 					z.Method = new(AuthMethodChange)
 				}
-				var zb0006 uint32
-				zb0006, bts, err = msgp.ReadMapHeaderBytes(bts)
+				var zb0004 uint32
+				zb0004, bts, err = msgp.ReadMapHeaderBytes(bts)
 				if err != nil {
 					err = msgp.WrapError(err, "Method")
 					return
 				}
-				for zb0006 > 0 {
-					zb0006--
+				for zb0004 > 0 {
+					zb0004--
 					field, bts, err = msgp.ReadMapKeyZC(bts)
 					if err != nil {
 						err = msgp.WrapError(err, "Method")
@@ -808,13 +769,13 @@ func (z *CASChange) UnmarshalMsg(bts []byte) (o []byte, err error) {
 					switch msgp.UnsafeString(field) {
 					case "o":
 						{
-							var zb0007 uint8
-							zb0007, bts, err = msgp.ReadUint8Bytes(bts)
+							var zb0005 uint8
+							zb0005, bts, err = msgp.ReadUint8Bytes(bts)
 							if err != nil {
 								err = msgp.WrapError(err, "Method", "Op")
 								return
 							}
-							z.Method.Op = Op(zb0007)
+							z.Method.Op = Op(zb0005)
 						}
 					case "h":
 						bts, err = z.Method.Method.UnmarshalMsg(bts)
@@ -849,7 +810,7 @@ func (z *CASChange) Msgsize() (s int) {
 	if z.Policy == nil {
 		s += msgp.NilSize
 	} else {
-		s += 1 + 2 + msgp.Uint8Size + 2 + z.Policy.Policy.Msgsize()
+		s += z.Policy.Msgsize()
 	}
 	s += 2
 	if z.Role == nil {
@@ -1874,16 +1835,34 @@ func (z *Policy) Msgsize() (s int) {
 // MarshalMsg implements msgp.Marshaler
 func (z *PolicyChange) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
-	// map header, size 2
-	// string "o"
-	o = append(o, 0x82, 0xa1, 0x6f)
-	o = msgp.AppendUint8(o, uint8(z.Op))
-	// string "p"
-	o = append(o, 0xa1, 0x70)
-	o, err = z.Policy.MarshalMsg(o)
-	if err != nil {
-		err = msgp.WrapError(err, "Policy")
-		return
+	// check for omitted fields
+	zb0001Len := uint32(3)
+	var zb0001Mask uint8 /* 3 bits */
+	_ = zb0001Mask
+	if z.TrailingSlash == false {
+		zb0001Len--
+		zb0001Mask |= 0x4
+	}
+	// variable map header, size zb0001Len
+	o = append(o, 0x80|uint8(zb0001Len))
+
+	// skip if no fields are to be emitted
+	if zb0001Len != 0 {
+		// string "o"
+		o = append(o, 0xa1, 0x6f)
+		o = msgp.AppendUint8(o, uint8(z.Op))
+		// string "p"
+		o = append(o, 0xa1, 0x70)
+		o, err = z.Policy.MarshalMsg(o)
+		if err != nil {
+			err = msgp.WrapError(err, "Policy")
+			return
+		}
+		if (zb0001Mask & 0x4) == 0 { // if not omitted
+			// string "s"
+			o = append(o, 0xa1, 0x73)
+			o = msgp.AppendBool(o, z.TrailingSlash)
+		}
 	}
 	return
 }
@@ -1922,6 +1901,12 @@ func (z *PolicyChange) UnmarshalMsg(bts []byte) (o []byte, err error) {
 				err = msgp.WrapError(err, "Policy")
 				return
 			}
+		case "s":
+			z.TrailingSlash, bts, err = msgp.ReadBoolBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "TrailingSlash")
+				return
+			}
 		default:
 			bts, err = msgp.Skip(bts)
 			if err != nil {
@@ -1936,7 +1921,7 @@ func (z *PolicyChange) UnmarshalMsg(bts []byte) (o []byte, err error) {
 
 // Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
 func (z *PolicyChange) Msgsize() (s int) {
-	s = 1 + 2 + msgp.Uint8Size + 2 + z.Policy.Msgsize()
+	s = 1 + 2 + msgp.Uint8Size + 2 + z.Policy.Msgsize() + 2 + msgp.BoolSize
 	return
 }
 
@@ -3049,8 +3034,8 @@ func (z *TemplatedPolicy) Msgsize() (s int) {
 func (z *Token) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
 	// check for omitted fields
-	zb0001Len := uint32(10)
-	var zb0001Mask uint16 /* 10 bits */
+	zb0001Len := uint32(11)
+	var zb0001Mask uint16 /* 11 bits */
 	_ = zb0001Mask
 	if z.Description == "" {
 		zb0001Len--
@@ -3067,6 +3052,10 @@ func (z *Token) MarshalMsg(b []byte) (o []byte, err error) {
 	if z.Expires == 0 {
 		zb0001Len--
 		zb0001Mask |= 0x40
+	}
+	if z.ExpiresText == "" {
+		zb0001Len--
+		zb0001Mask |= 0x100
 	}
 	// variable map header, size zb0001Len
 	o = append(o, 0x80|uint8(zb0001Len))
@@ -3109,6 +3098,11 @@ func (z *Token) MarshalMsg(b []byte) (o []byte, err error) {
 		// string "t"
 		o = append(o, 0xa1, 0x74)
 		o = msgp.AppendInt64(o, z.Created)
+		if (zb0001Mask & 0x100) == 0 { // if not omitted
+			// string "w"
+			o = append(o, 0xa1, 0x77)
+			o = msgp.AppendString(o, z.ExpiresText)
+		}
 		// string "x"
 		o = append(o, 0xa1, 0x78)
 		o = msgp.AppendUint64(o, z.CreateIndex)
@@ -3185,6 +3179,12 @@ func (z *Token) UnmarshalMsg(bts []byte) (o []byte, err error) {
 				err = msgp.WrapError(err, "Created")
 				return
 			}
+		case "w":
+			z.ExpiresText, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "ExpiresText")
+				return
+			}
 		case "x":
 			z.CreateIndex, bts, err = msgp.ReadUint64Bytes(bts)
 			if err != nil {
@@ -3211,7 +3211,7 @@ func (z *Token) UnmarshalMsg(bts []byte) (o []byte, err error) {
 
 // Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
 func (z *Token) Msgsize() (s int) {
-	s = 1 + 2 + msgp.StringPrefixSize + len(z.AccessorID) + 2 + msgp.StringPrefixSize + len(z.SecretID) + 2 + msgp.StringPrefixSize + len(z.Description) + 2 + z.Grants.Msgsize() + 2 + msgp.BoolSize + 2 + msgp.StringPrefixSize + len(z.AuthMethod) + 2 + msgp.Int64Size + 2 + msgp.Int64Size + 2 + msgp.Uint64Size + 2 + msgp.Uint64Size
+	s = 1 + 2 + msgp.StringPrefixSize + len(z.AccessorID) + 2 + msgp.StringPrefixSize + len(z.SecretID) + 2 + msgp.StringPrefixSize + len(z.Description) + 2 + z.Grants.Msgsize() + 2 + msgp.BoolSize + 2 + msgp.StringPrefixSize + len(z.AuthMethod) + 2 + msgp.Int64Size + 2 + msgp.Int64Size + 2 + msgp.StringPrefixSize + len(z.ExpiresText) + 2 + msgp.Uint64Size + 2 + msgp.Uint64Size
 	return
 }
 

@@ -8,13 +8,13 @@ import (
 )
 
 // validatePolicyName fails if a policy cannot have this name.
-func validatePolicyName(name string, builtin bool) error {
+func validatePolicyName(name string, builtin, allowTrailingSlash bool) error {
 	switch {
 	case name == "":
 		return invalidf("Invalid Policy: no Name is set")
 	case strings.HasPrefix(name, "builtin/") && !builtin:
 		return invalidf("Invalid Policy: names that start with builtin/ are reserved")
-	case !names.ValidPolicy(name):
+	case !names.ValidPolicy(name), strings.HasSuffix(name, "/") && !allowTrailingSlash:
 		return invalidf("Invalid Policy: invalid Name. Only alphanumeric characters, a single '/', '-' and '_' are allowed")
 	default:
 		return nil

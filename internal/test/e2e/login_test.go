@@ -68,7 +68,7 @@ func TestLogin(t *testing.T) {
 	}
 	kubernetes := httptest.NewTLSServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		switch {
-		case r.Header.Get("Authorization") != "Bearer reviewer":
+		case r.Header.Get("Authorization") != "Bearer e30.e30.reviewer":
 			w.WriteHeader(http.StatusUnauthorized)
 		case r.URL.Path != "/apis/authentication.k8s.io/v1/tokenreviews":
 			fmt.Fprint(w, `{"metadata":{}}`)
@@ -91,7 +91,7 @@ func TestLogin(t *testing.T) {
 	write("pod", "pod")
 	write("oidc.json", map[string]any{"OIDCDiscoveryURL": provider.Addr(), "OIDCDiscoveryCACert": provider.CACert(), "JWTSupportedAlgs": []string{string(algorithm)}, "BoundAudiences": []string{"ctl"}, "ClaimMappings": map[string]string{"team": "team"}})
 	write("kubernetes.json", map[string]any{
-		"Host": kubernetes.URL, "CACert": string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: kubernetes.Certificate().Raw})), "ServiceAccountJWT": "reviewer",
+		"Host": kubernetes.URL, "CACert": string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: kubernetes.Certificate().Raw})), "ServiceAccountJWT": "e30.e30.reviewer",
 	})
 	run(0, `ctl acl policy create -name deploy -rules 'key_prefix "deploy/" { policy = "write" }'`)
 	run(0, `ctl acl role create -name ops -policy-name deploy`)

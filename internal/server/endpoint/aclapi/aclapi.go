@@ -101,15 +101,15 @@ func (a *aclAPI) routes() (routes []httpapi.Route) {
 	read(nil, "policies", policies.handleListPolicies)
 	read(nil, "policy/{id}", policies.handleGetPolicyByID)
 	read(nil, "policy/name/{name}", policies.handleGetPolicyByName)
-	write(primary.whenACLsEnabled, http.MethodPut, "policy", policies.handleCreatePolicy)
-	write(primary.whenACLsEnabled, http.MethodPut, "policy/{id}", policies.handleUpdatePolicy)
+	write(primary.whenACLsEnabled, http.MethodPut, "policy", policies.handlePutPolicy)
+	write(primary.whenACLsEnabled, http.MethodPut, "policy/{id}", policies.handlePutPolicy)
 	write(primary.whenACLsEnabled, http.MethodDelete, "policy/{id}", policies.handleDeletePolicy)
 
 	read(nil, "roles", roles.handleListRoles)
 	read(nil, "role/{id}", roles.handleGetRoleByID)
 	read(nil, "role/name/{name}", roles.handleGetRoleByName)
-	write(primary.whenACLsEnabled, http.MethodPut, "role", roles.handleCreateRole)
-	write(primary.whenACLsEnabled, http.MethodPut, "role/{id}", roles.handleUpdateRole)
+	write(primary.whenACLsEnabled, http.MethodPut, "role", roles.handlePutRole)
+	write(primary.whenACLsEnabled, http.MethodPut, "role/{id}", roles.handlePutRole)
 	write(primary.whenACLsEnabled, http.MethodDelete, "role/{id}", roles.handleDeleteRole)
 
 	read(primary.unlessTokensReplicated, "tokens", a.handleListTokens)
@@ -125,14 +125,14 @@ func (a *aclAPI) routes() (routes []httpapi.Route) {
 	byMethodName, byRuleMethod := primary.whenAuthMethodIsGlobal(authMethodNameFromPath), primary.whenAuthMethodIsGlobal(primary.methodNameFromBindingRule)
 	read(primary.unlessTokensReplicated, "auth-methods", methods.handleListAuthMethods)
 	read(primary.unlessTokensReplicated, "auth-method/{name}", methods.handleGetAuthMethod)
-	write(primary.onlyIfTokensReplicated(primary.whenAuthMethodIsGlobal(authMethodNameFromCreateBody)), http.MethodPut, "auth-method", methods.handleUpsertAuthMethod)
-	write(byMethodName, http.MethodPut, "auth-method/{name}", methods.handleUpdateAuthMethod)
+	write(primary.onlyIfTokensReplicated(primary.whenAuthMethodIsGlobal(authMethodNameFromCreateBody)), http.MethodPut, "auth-method", methods.handlePutAuthMethod)
+	write(byMethodName, http.MethodPut, "auth-method/{name}", methods.handlePutAuthMethod)
 	write(byMethodName, http.MethodDelete, "auth-method/{name}", methods.handleDeleteAuthMethod)
 
 	read(primary.unlessTokensReplicated, "binding-rules", methods.handleListBindingRules)
 	read(primary.unlessTokensReplicated, "binding-rule/{id}", methods.handleGetBindingRule)
-	write(primary.whenAuthMethodIsGlobal(authMethodNameFromBody), http.MethodPut, "binding-rule", methods.handleCreateBindingRule)
-	write(byRuleMethod, http.MethodPut, "binding-rule/{id}", methods.handleUpdateBindingRule)
+	write(primary.whenAuthMethodIsGlobal(authMethodNameFromBody), http.MethodPut, "binding-rule", methods.handlePutBindingRule)
+	write(byRuleMethod, http.MethodPut, "binding-rule/{id}", methods.handlePutBindingRule)
 	write(byRuleMethod, http.MethodDelete, "binding-rule/{id}", methods.handleDeleteBindingRule)
 
 	read(nil, "templated-policies", policies.handleListTemplates)
@@ -203,14 +203,6 @@ func readRows[Row any](ctx context.Context, a *aclAPI, o query.Options, get func
 // notExistError returns the error for a missing object. Clients match its suffix.
 func notExistError(kind failure.Kind, what string) error {
 	return failure.Newf(kind, "%s does not exist: %s", what, failure.TextACLNotFound)
-}
-
-// checkUUIDLength returns an error if id does not have the length of a UUID.
-func checkUUIDLength(what, id string) error {
-	if len(id) != 36 {
-		return failure.Newf(failure.Invalid, "failed acl %s lookup: index error: UUID must be 36 characters", what)
-	}
-	return nil
 }
 
 var successResponse = &httpapi.Response{Body: true}

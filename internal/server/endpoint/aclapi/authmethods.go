@@ -1,12 +1,11 @@
 package aclapi
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"strings"
 	"time"
-
-	"github.com/google/uuid"
 
 	"github.com/ctl-sh/ctl/internal/httpapi"
 	"github.com/ctl-sh/ctl/internal/server/endpoint/aclapi/login"
@@ -54,7 +53,11 @@ func (a authMethodHandlers) handleListAuthMethods(ctx context.Context, r *httpap
 }
 
 func (a authMethodHandlers) handleGetAuthMethod(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
-	return a.authMethodResponse(readRow(ctx, a.aclAPI, r.Options, bindLookupArg(acl.AuthMethodByName, r.PathValue("name"))))
+	name, err := requirePathValue(r, "name", "auth method name")
+	if err != nil {
+		return nil, err
+	}
+	return a.authMethodResponse(readRow(ctx, a.aclAPI, r.Options, bindLookupArg(acl.AuthMethodByName, name)))
 }
 
 func (a authMethodHandlers) authMethodResponse(m *acl.AuthMethod, meta query.Meta, err error) (*httpapi.Response, error) {
@@ -71,37 +74,29 @@ func (a authMethodHandlers) authMethodResponse(m *acl.AuthMethod, meta query.Met
 type authMethodBody struct {
 	Name, Type, DisplayName, Description, TokenLocality string
 	MaxTokenTTL                                         jsonDuration
-	Config                                              json.RawMessage
+	Config                                              map[string]any
+	// TokenNameFormat, which newer clients have, and the indexes are ignored.
+	TokenNameFormat          string
+	CreateIndex, ModifyIndex uint64
 }
 
-// handleUpsertAuthMethod also replaces a method with the same name.
-func (a authMethodHandlers) handleUpsertAuthMethod(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+// handlePutAuthMethod creates or replaces the method that the path or the body names.
+func (a authMethodHandlers) handlePutAuthMethod(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
 	var b authMethodBody
-	if err := r.DecodeBody(&b, true); err != nil {
-		return nil, err
-	}
-	return a.writeAuthMethod(ctx, r, &b)
-}
-
-func (a authMethodHandlers) handleUpdateAuthMethod(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
-	var b authMethodBody
-	if err := r.DecodeBody(&b, true); err != nil {
+	if err := decodeBody(r, "AuthMethod decoding failed", &b); err != nil {
 		return nil, err
 	}
 	name := r.PathValue("name")
-	if b.Name != "" && b.Name != name {
+	if b.Name = cmp.Or(b.Name, name); name != "" && b.Name != name {
 		return nil, failure.New(failure.BadRequest, "AuthMethod Name in URL and payload do not match")
 	}
-	old, _, err := readRow(ctx, a.aclAPI, query.Options{}, bindLookupArg(acl.AuthMethodByName, name))
-	switch {
-	case err != nil:
+	old, _, err := readRow(ctx, a.aclAPI, query.Options{}, bindLookupArg(acl.AuthMethodByName, b.Name))
+	if err != nil {
 		return nil, err
-	case old == nil:
-		return nil, failure.Newf(failure.Invalid, "Cannot find auth method to update: %q", name)
-	case b.Type == "":
-		b.Type = old.Type
 	}
-	b.Name = name
+	if old != nil {
+		b.Type = cmp.Or(b.Type, old.Type)
+	}
 	return a.writeAuthMethod(ctx, r, &b)
 }
 
@@ -118,7 +113,7 @@ func (a authMethodHandlers) writeAuthMethod(ctx context.Context, r *httpapi.Requ
 	if ttl := time.Duration(b.MaxTokenTTL); ttl != 0 && ttl < minTokenTTL {
 		return nil, failure.Newf(failure.Invalid, "MaxTokenTTL %s cannot be less than %s", ttl, minTokenTTL)
 	}
-	config, err := login.ParseConfig(b.Type, b.Config)
+	config, err := login.EncodeConfig(b.Type, b.Config)
 	if err != nil {
 		return nil, failure.Newf(failure.Invalid, "Invalid Auth Method: %w", err)
 	}
@@ -134,7 +129,11 @@ func (a authMethodHandlers) writeAuthMethod(ctx context.Context, r *httpapi.Requ
 }
 
 func (a authMethodHandlers) handleDeleteAuthMethod(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
-	m, _, err := readRow(ctx, a.aclAPI, query.Options{}, bindLookupArg(acl.AuthMethodByName, r.PathValue("name")))
+	name, err := requirePathValue(r, "name", "auth method name")
+	if err != nil {
+		return nil, err
+	}
+	m, _, err := readRow(ctx, a.aclAPI, query.Options{}, bindLookupArg(acl.AuthMethodByName, name))
 	if m == nil && err == nil {
 		err = failure.New(failure.NotFound, "Cannot find auth method to delete")
 	}
@@ -160,10 +159,11 @@ func (a authMethodHandlers) handleListBindingRules(ctx context.Context, r *httpa
 }
 
 func (a authMethodHandlers) handleGetBindingRule(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
-	if err := checkUUIDLength("binding rule", r.PathValue("id")); err != nil {
+	id, err := parsePathID(r, "binding rule")
+	if err != nil {
 		return nil, err
 	}
-	return a.bindingRuleResponse(readRow(ctx, a.aclAPI, r.Options, bindLookupArg(acl.BindingRuleByID, r.PathValue("id"))))
+	return a.bindingRuleResponse(readRow(ctx, a.aclAPI, r.Options, bindLookupArg(acl.BindingRuleByID, id)))
 }
 
 func (a authMethodHandlers) bindingRuleResponse(row *acl.BindingRule, meta query.Meta, err error) (*httpapi.Response, error) {
@@ -176,29 +176,26 @@ func (a authMethodHandlers) bindingRuleResponse(row *acl.BindingRule, meta query
 	return &httpapi.Response{Meta: &meta, Body: row}, nil
 }
 
-func (a authMethodHandlers) handleCreateBindingRule(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+func (a authMethodHandlers) handlePutBindingRule(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
 	var b acl.BindingRule
-	if err := r.DecodeBody(&b, true); err != nil {
+	if err := decodeBody(r, "BindingRule decoding failed", &b); err != nil {
 		return nil, err
 	}
-	if b.ID != "" {
-		return nil, failure.New(failure.BadRequest, "Cannot specify the ID when creating a new binding rule")
-	}
-	b.ID = uuid.NewString()
-	return a.writeBindingRule(ctx, acl.Create, b)
-}
-
-func (a authMethodHandlers) handleUpdateBindingRule(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
-	var b acl.BindingRule
-	if err := r.DecodeBody(&b, true); err != nil {
+	op, id, err := resolveWriteTarget(r, "BindingRule", b.ID)
+	if err != nil {
 		return nil, err
-	}
-	id := r.PathValue("id")
-	if b.ID != "" && b.ID != id {
-		return nil, failure.New(failure.BadRequest, "Binding Rule ID in URL and payload do not match")
 	}
 	b.ID = id
-	return a.writeBindingRule(ctx, acl.Update, b)
+	old, _, err := readRow(ctx, a.aclAPI, query.Options{}, bindLookupArg(acl.BindingRuleByID, id))
+	if err != nil {
+		return nil, err
+	}
+	if old != nil {
+		if b.AuthMethod = cmp.Or(b.AuthMethod, old.AuthMethod); b.AuthMethod != old.AuthMethod {
+			return nil, failure.New(failure.Invalid, "the AuthMethod field of a binding rule is immutable")
+		}
+	}
+	return a.writeBindingRule(ctx, op, b)
 }
 
 func (a authMethodHandlers) writeBindingRule(ctx context.Context, op acl.Op, b acl.BindingRule) (*httpapi.Response, error) {
@@ -219,7 +216,10 @@ func (a authMethodHandlers) writeBindingRule(ctx context.Context, op acl.Op, b a
 }
 
 func (a authMethodHandlers) handleDeleteBindingRule(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
-	id := r.PathValue("id")
+	id, err := parsePathID(r, "binding rule")
+	if err != nil {
+		return nil, err
+	}
 	row, _, err := readRow(ctx, a.aclAPI, query.Options{}, bindLookupArg(acl.BindingRuleByID, id))
 	if row == nil && err == nil {
 		err = failure.New(failure.NotFound, "Cannot find binding rule to delete")

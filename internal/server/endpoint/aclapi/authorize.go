@@ -2,6 +2,7 @@ package aclapi
 
 import (
 	"context"
+	"strings"
 
 	"github.com/ctl-sh/ctl/internal/httpapi"
 	"github.com/ctl-sh/ctl/internal/state/acl"
@@ -14,6 +15,9 @@ import (
 
 // maxAuthzChecks is the maximum number of authorization checks per request.
 const maxAuthzChecks = 64
+
+// writePrefix is the access level that asks whether all keys with a prefix can be written.
+const writePrefix authz.Access = "write-prefix"
 
 // authzCheck is one authorization check. In responses it includes the result.
 type authzCheck struct {
@@ -32,8 +36,8 @@ type authzCheck struct {
 // handleCheckPermissions evaluates each check for the request's token, or for the token that the check names. With
 // ?explain it also reports the deciding rule.
 func (a *aclAPI) handleCheckPermissions(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
-	checks := []authzCheck{}
-	if err := r.DecodeBody(&checks, true); err != nil {
+	var checks []authzCheck
+	if err := decodeBody(r, "Failed to decode request body", &checks); err != nil {
 		return nil, err
 	}
 	if len(checks) > maxAuthzChecks {
@@ -48,7 +52,9 @@ func (a *aclAPI) handleCheckPermissions(ctx context.Context, r *httpapi.Request)
 		if !rules.IsKnownResource(q.Resource) {
 			return nil, failure.Newf(failure.BadRequest, "Invalid ACL resource requested: %q", q.Resource)
 		}
-		if q.Access != authz.Read && q.Access != authz.Write && (q.Access != authz.List || q.Resource != authz.Key) {
+		access := authz.Access(strings.ToLower(string(q.Access)))
+		forKeys := access == authz.List || access == writePrefix
+		if access != authz.Read && access != authz.Write && (!forKeys || q.Resource != authz.Key) {
 			return nil, failure.Newf(failure.BadRequest, "Invalid access level for %s resource: %s", q.Resource, q.Access)
 		}
 		if q.AccessorID != "" {
@@ -57,17 +63,20 @@ func (a *aclAPI) handleCheckPermissions(ctx context.Context, r *httpapi.Request)
 			}
 		}
 		q.Policy, q.Rule = "", ""
-		if e, ok := auth.(rules.Explainer); ok {
-			d := e.Explain(q.Resource, q.Segment, q.Access)
+		switch e, explains := auth.(rules.Explainer); {
+		case access == writePrefix:
+			q.Allow = auth.AllowPrefix(q.Resource, q.Segment, authz.Write)
+		case explains:
+			d := e.Explain(q.Resource, q.Segment, access)
 			q.Allow = d.Allow
 			if d.Policy != "" && r.Has("explain") {
 				q.Policy, q.Rule = d.Policy, d.Rule.String()
 			}
-		} else {
-			q.Allow = auth.Allow(q.Resource, q.Segment, q.Access)
+		default:
+			q.Allow = auth.Allow(q.Resource, q.Segment, access)
 		}
 	}
-	return &httpapi.Response{Body: checks}, nil
+	return &httpapi.Response{Body: append([]authzCheck{}, checks...)}, nil
 }
 
 // authorizerForAccessorID returns the permissions of the token with the given accessor ID. The request's token needs

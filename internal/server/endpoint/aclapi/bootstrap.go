@@ -1,6 +1,7 @@
 package aclapi
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"io/fs"
@@ -35,27 +36,31 @@ func (a *aclAPI) handleBootstrap(ctx context.Context, r *httpapi.Request) (*http
 	}
 	var b struct{ BootstrapSecret string }
 	if len(r.Body) > 0 {
-		if err := r.DecodeBody(&b, true); err != nil {
+		if err := decodeBody(r, "Request decoding failed", &b); err != nil {
 			return nil, err
 		}
-	}
-	if b.BootstrapSecret == "" {
-		b.BootstrapSecret = uuid.NewString()
-	}
-	if len(b.BootstrapSecret) != 36 {
-		return nil, failure.New(failure.Invalid, "uuid string is wrong length")
-	}
-	if err := uuid.Validate(b.BootstrapSecret); err != nil {
-		return nil, failure.Newf(failure.Invalid, "BootstrapSecret: %w", err)
 	}
 	reset, err := a.readBootstrapResetIndex()
 	if err != nil {
 		return nil, err
 	}
-	if a.Enabled && a.InitialManagement != "" && reset == 0 {
-		return nil, a.alreadyBootstrappedError()
+	tx, _ := a.DB.Read()
+	last, err := acl.LastBootstrapIndex(tx)
+	if err != nil {
+		return nil, err
 	}
-	t := newManagementToken(b.BootstrapSecret, "Bootstrap Token (Global Management)")
+	// A configured management token counts before the leader has created it, or an attacker could bootstrap first.
+	if reset == 0 && (last != 0 || a.Enabled && a.InitialManagement != "") {
+		return nil, acl.BootstrapDeniedError(last)
+	}
+	secret := cmp.Or(b.BootstrapSecret, uuid.NewString())
+	if len(secret) != 36 {
+		return nil, failure.New(failure.Invalid, "uuid string is wrong length")
+	}
+	if err := uuid.Validate(secret); err != nil {
+		return nil, failure.Newf(failure.Invalid, "BootstrapSecret: %w", err)
+	}
+	t := newManagementToken(secret, "Bootstrap Token (Global Management)")
 	if err := a.applyCommand(ctx, acl.TypeBootstrap, &acl.Bootstrap{Token: t, Reset: reset}); err != nil {
 		return nil, err
 	}
@@ -73,17 +78,6 @@ func (a *aclAPI) handleBootstrap(ctx context.Context, r *httpapi.Request) (*http
 		tokenJSON
 	}{t.SecretID, resp.Body.(tokenJSON)}
 	return resp, nil
-}
-
-// alreadyBootstrappedError returns the error for a bootstrap in a cluster with a configured management token. It does
-// not depend on whether the leader has created that token yet, or an attacker could bootstrap first.
-func (a *aclAPI) alreadyBootstrappedError() error {
-	tx, _ := a.DB.Read()
-	last, err := acl.LastBootstrapIndex(tx)
-	if err != nil {
-		return err
-	}
-	return acl.BootstrapDeniedError(last)
 }
 
 func (a *aclAPI) resetFilePath() string { return filepath.Join(a.DataDir, ResetFile) }

@@ -25,7 +25,7 @@ func (a *aclAPI) handleLogin(ctx context.Context, r *httpapi.Request) (*httpapi.
 		AuthMethod, BearerToken string
 		Meta                    map[string]string
 	}
-	if err := r.DecodeBody(&b, true); err != nil {
+	if err := decodeBody(r, "Failed to decode request body", &b); err != nil {
 		return nil, err
 	}
 	if err := a.checkLocalTokensEnabled(); err != nil {
@@ -80,10 +80,10 @@ func (a *aclAPI) evaluateBindingRules(ctx context.Context, m *acl.AuthMethod, id
 				methodRules = append(methodRules, r)
 			}
 		}
-		if g, err = id.Grants(methodRules, a.Datacenter); err != nil {
+		if g, err = id.Grants(m, methodRules, a.Datacenter); err != nil {
 			return res, failure.Newf(failure.Invalid, "%w", err)
 		}
-		g, err = acl.ResolveExistingLinks(tx, g)
+		g, err = acl.ResolveExistingLinks(tx, normalizeGrants(g))
 		return res, err
 	})
 	if err == nil && g.Empty() {
@@ -98,8 +98,10 @@ func (a *aclAPI) handleLogout(ctx context.Context, r *httpapi.Request) (*httpapi
 	switch {
 	case err != nil:
 		return nil, err
-	case t == nil || r.Options.Token == "":
+	case r.Options.Token == "":
 		return nil, &httpapi.StatusError{Status: http.StatusUnauthorized, Text: "Supplied token does not exist"}
+	case t == nil:
+		return nil, failure.New(failure.PermissionDenied, failure.TextACLNotFound)
 	case t.AuthMethod == "":
 		return nil, failure.Newf(failure.PermissionDenied, "%s: token wasn't created via login", failure.TextPermissionDenied)
 	}

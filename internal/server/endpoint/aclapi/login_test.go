@@ -32,7 +32,7 @@ func TestAuthMethodNames(t *testing.T) {
 		t.Fatal(err)
 	}
 	method := func(name string) string {
-		return fmt.Sprintf(`{"Name":%q,"Type":"jwt","Config":{"JWTValidationPubKeys":[%s],"JWTSupportedAlgs":["ES256"],"BoundAudiences":["ctl"]}}`, name, key)
+		return fmt.Sprintf(`{"Name":%q,"Type":"jwt","Config":{"JWTValidationPubKeys":[%s],"BoundAudiences":["ctl"]}}`, name, key)
 	}
 	s.expectResponse("PUT acl/auth-method", method(""), `500 Invalid Auth Method: no Name is set`)
 	for _, name := range []string{"a/b", "a b", strings.Repeat("a", 129)} {

@@ -2,8 +2,8 @@ package aclapi
 
 import (
 	"context"
-
-	"github.com/google/uuid"
+	"net/url"
+	"strings"
 
 	"github.com/ctl-sh/ctl/internal/httpapi"
 	"github.com/ctl-sh/ctl/internal/state/acl"
@@ -48,15 +48,22 @@ func (a policyHandlers) handleListPolicies(ctx context.Context, r *httpapi.Reque
 }
 
 func (a policyHandlers) handleGetPolicyByID(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
-	id := r.PathValue("id")
-	if err := checkUUIDLength("policy", id); err != nil {
+	id, err := parsePathID(r, "policy")
+	if err != nil {
 		return nil, err
 	}
 	return a.policyResponse(readRow(ctx, a.aclAPI, r.Options, bindLookupArg(acl.PolicyByID, id)))
 }
 
 func (a policyHandlers) handleGetPolicyByName(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
-	return a.policyResponse(readRow(ctx, a.aclAPI, r.Options, bindLookupArg(acl.PolicyByName, r.PathValue("name"))))
+	name, err := requirePathValue(r, "name", "policy Name")
+	if err != nil {
+		return nil, err
+	}
+	if unescaped, err := url.PathUnescape(name); err == nil { // some clients escape the slash twice
+		name = unescaped
+	}
+	return a.policyResponse(readRow(ctx, a.aclAPI, r.Options, bindLookupArg(acl.PolicyByName, name)))
 }
 
 func (a policyHandlers) policyResponse(p *acl.Policy, meta query.Meta, err error) (*httpapi.Response, error) {
@@ -69,47 +76,46 @@ func (a policyHandlers) policyResponse(p *acl.Policy, meta query.Meta, err error
 	return &httpapi.Response{Meta: &meta, Body: newPolicyJSON(p)}, nil
 }
 
-// policyBody is the body of a request to write a policy. Other public API fields, which clients send back, are ignored.
+// policyBody is the body of a request to write a policy.
 type policyBody struct {
 	ID, Name, Description, Rules string
 	Datacenters                  []string
+	ignoredFields
 }
 
-func (a policyHandlers) handleCreatePolicy(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+// maxNewPolicyNameBytes is Consul's limit. Policies with longer names, which earlier versions accepted, can keep them.
+const maxNewPolicyNameBytes = 128
+
+func (a policyHandlers) handlePutPolicy(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
 	var b policyBody
-	if err := r.DecodeBody(&b, true); err != nil {
+	if err := decodeBody(r, "Policy decoding failed", &b); err != nil {
 		return nil, err
 	}
-	if b.ID != "" {
+	if b.ID != "" && r.Path == "/v1/acl/policy" {
 		return nil, failure.New(failure.BadRequest, "Cannot specify the ID when creating a new policy")
 	}
-	b.ID = uuid.NewString()
-	return a.writePolicy(ctx, r, acl.Create, b)
-}
-
-func (a policyHandlers) handleUpdatePolicy(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
-	var b policyBody
-	if err := r.DecodeBody(&b, true); err != nil {
+	op, id, err := resolveWriteTarget(r, "Policy", b.ID)
+	if err != nil {
 		return nil, err
 	}
-	id := r.PathValue("id")
-	if b.ID != "" && b.ID != id {
-		return nil, failure.New(failure.BadRequest, "Policy ID in URL and payload do not match")
+	tx, _ := a.DB.Read()
+	switch same, _, err := acl.PolicyByName(nil, tx, b.Name); {
+	case err != nil:
+		return nil, err
+	case same == nil && len(b.Name) > maxNewPolicyNameBytes:
+		return nil, failure.New(failure.Invalid, "Invalid Policy: invalid Name. Length must be greater than 0 and less than 128")
+	case same != nil && op == acl.Update && (same.ID != id || same.Name != b.Name):
+		return nil, failure.Newf(failure.Invalid, "Invalid Policy: A policy with name %q already exists", b.Name)
 	}
-	b.ID = id
-	return a.writePolicy(ctx, r, acl.Update, b)
-}
-
-func (a policyHandlers) writePolicy(ctx context.Context, r *httpapi.Request, op acl.Op, b policyBody) (*httpapi.Response, error) {
 	if _, err := rules.Parse(b.Rules); err != nil {
 		return nil, err
 	}
-	p := acl.Policy{ID: b.ID, Name: b.Name, Description: b.Description, Rules: b.Rules, Datacenters: b.Datacenters}
-	change := &acl.PolicyChange{Op: op, Policy: p}
+	p := acl.Policy{ID: id, Name: b.Name, Description: b.Description, Rules: b.Rules, Datacenters: b.Datacenters}
+	change := &acl.PolicyChange{Op: op, Policy: p, TrailingSlash: strings.HasSuffix(b.Name, "/")}
 	if err := a.applyWithOptionalCAS(ctx, r, acl.TypePolicy, change, acl.CASChange{Policy: change}); err != nil {
 		return nil, err
 	}
-	return stripQueryMeta(a.policyResponse(readRow(ctx, a.aclAPI, query.Options{}, bindLookupArg(acl.PolicyByID, b.ID))))
+	return stripQueryMeta(a.policyResponse(readRow(ctx, a.aclAPI, query.Options{}, bindLookupArg(acl.PolicyByID, id))))
 }
 
 // stripQueryMeta removes the index headers, which write responses do not have.
@@ -121,7 +127,10 @@ func stripQueryMeta(resp *httpapi.Response, err error) (*httpapi.Response, error
 }
 
 func (a policyHandlers) handleDeletePolicy(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
-	id := r.PathValue("id")
+	id, err := parsePathID(r, "policy")
+	if err != nil {
+		return nil, err
+	}
 	p, _, err := readRow(ctx, a.aclAPI, query.Options{}, bindLookupArg(acl.PolicyByID, id))
 	if p == nil && err == nil {
 		err = failure.New(failure.NotFound, "Cannot find policy to delete")

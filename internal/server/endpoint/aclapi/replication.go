@@ -3,6 +3,7 @@ package aclapi
 import (
 	"bytes"
 	"context"
+	"strings"
 	"time"
 
 	"github.com/ctl-sh/ctl/internal/httpapi"
@@ -169,7 +170,10 @@ func (a forwardToPrimaryRules) whenNewTokenIsGlobal(_ context.Context, r *httpap
 
 // whenPathTokenIsGlobal routes requests that change the token whose ID is in the path.
 func (a forwardToPrimaryRules) whenPathTokenIsGlobal(ctx context.Context, r *httpapi.Request) (bool, error) {
-	return a.tokenNeedsPrimary(ctx, acl.TokenByAccessor, r.PathValue("id"))
+	if r.PathValue("id") == "" {
+		return a.whenNewTokenIsGlobal(ctx, r)
+	}
+	return a.tokenNeedsPrimary(ctx, tokenByAccessor, r.PathValue("id"))
 }
 
 // whenRequestTokenIsGlobal routes requests that change their own token.
@@ -210,7 +214,10 @@ func (a forwardToPrimaryRules) onlyIfTokensReplicated(needsPrimary needsPrimaryF
 	}
 }
 
-func authMethodNameFromPath(_ context.Context, r *httpapi.Request) (string, error) {
+func authMethodNameFromPath(ctx context.Context, r *httpapi.Request) (string, error) {
+	if r.PathValue("name") == "" {
+		return authMethodNameFromCreateBody(ctx, r)
+	}
 	return r.PathValue("name"), nil
 }
 
@@ -230,7 +237,10 @@ func authMethodNameFromCreateBody(_ context.Context, r *httpapi.Request) (string
 }
 
 func (a forwardToPrimaryRules) methodNameFromBindingRule(ctx context.Context, r *httpapi.Request) (string, error) {
-	rule, _, err := readRow(ctx, a.aclAPI, query.Options{}, bindLookupArg(acl.BindingRuleByID, r.PathValue("id")))
+	if r.PathValue("id") == "" {
+		return authMethodNameFromBody(ctx, r)
+	}
+	rule, _, err := readRow(ctx, a.aclAPI, query.Options{}, bindLookupArg(acl.BindingRuleByID, strings.ToLower(r.PathValue("id"))))
 	if rule == nil {
 		return "", err
 	}

@@ -2,9 +2,6 @@ package aclapi
 
 import (
 	"context"
-	"time"
-
-	"github.com/google/uuid"
 
 	"github.com/ctl-sh/ctl/internal/httpapi"
 	"github.com/ctl-sh/ctl/internal/state/acl"
@@ -56,6 +53,10 @@ func refreshAndPruneLinks(tx *store.Txn, g acl.Grants) (acl.Grants, error) {
 }
 
 func (a roleHandlers) handleListRoles(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+	policy, err := parseIDParam(r, "policy", "role")
+	if err != nil {
+		return nil, err
+	}
 	all := []roleJSON{}
 	meta, err := a.Reader.Read(ctx, r.Options, func(ws store.WatchSet, tx *store.Txn) (query.Result, error) {
 		all = all[:0]
@@ -65,7 +66,7 @@ func (a roleHandlers) handleListRoles(ctx context.Context, r *httpapi.Request) (
 			if err != nil {
 				return res, err
 			}
-			if policy := r.Query.Get("policy"); policy == "" || containsLink(row.Grants.Policies, policy) {
+			if policy == "" || containsLink(row.Grants.Policies, policy) {
 				all = append(all, out)
 			}
 		}
@@ -87,14 +88,19 @@ func containsLink(links []acl.Link, id string) bool {
 }
 
 func (a roleHandlers) handleGetRoleByID(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
-	if err := checkUUIDLength("role", r.PathValue("id")); err != nil {
+	id, err := parsePathID(r, "role")
+	if err != nil {
 		return nil, err
 	}
-	return a.readRoleResponse(ctx, r.Options, acl.RoleByID, r.PathValue("id"))
+	return a.readRoleResponse(ctx, r.Options, acl.RoleByID, id)
 }
 
 func (a roleHandlers) handleGetRoleByName(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
-	return a.readRoleResponse(ctx, r.Options, acl.RoleByName, r.PathValue("name"))
+	name, err := requirePathValue(r, "name", "role Name")
+	if err != nil {
+		return nil, err
+	}
+	return a.readRoleResponse(ctx, r.Options, acl.RoleByName, name)
 }
 
 func (a roleHandlers) readRoleResponse(ctx context.Context, o query.Options, get func(store.WatchSet, *store.Txn, string) (*acl.Role, query.Result, error), idOrName string) (*httpapi.Response, error) {
@@ -118,49 +124,51 @@ func (a roleHandlers) readRoleResponse(ctx context.Context, o query.Options, get
 	return &httpapi.Response{Meta: &meta, Body: out}, nil
 }
 
-// roleBody is the body of a request to write a role. Other fields are ignored.
+// roleBody is the body of a request to write a role.
 type roleBody struct {
 	ID, Name, Description string
-	acl.Grants
+	Policies              []acl.Link
+	ServiceIdentities     []acl.ServiceIdentity
+	NodeIdentities        []acl.NodeIdentity
+	TemplatedPolicies     []acl.TemplatedPolicy
+	ignoredFields
 }
 
-func (a roleHandlers) handleCreateRole(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+func (a roleHandlers) handlePutRole(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
 	var b roleBody
-	if err := r.DecodeBody(&b, true); err != nil {
+	if err := decodeBody(r, "Role decoding failed", &b); err != nil {
 		return nil, err
 	}
-	if b.ID != "" {
-		return nil, failure.New(failure.BadRequest, "Cannot specify the ID when creating a new role")
-	}
-	b.ID = uuid.NewString()
-	return a.writeRole(ctx, r, acl.Create, b)
-}
-
-func (a roleHandlers) handleUpdateRole(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
-	var b roleBody
-	if err := r.DecodeBody(&b, true); err != nil {
+	op, id, err := resolveWriteTarget(r, "Role", b.ID)
+	if err != nil {
 		return nil, err
 	}
-	id := r.PathValue("id")
-	if b.ID != "" && b.ID != id {
-		return nil, failure.New(failure.BadRequest, "Role ID in URL and payload do not match")
+	tx, _ := a.DB.Read()
+	switch same, _, err := acl.RoleByName(nil, tx, b.Name); {
+	case err != nil:
+		return nil, err
+	case same != nil && op == acl.Update && (same.ID != id || same.Name != b.Name):
+		return nil, failure.Newf(failure.Invalid, "Invalid Role: A role with name %q already exists", b.Name)
 	}
-	b.ID = id
-	return a.writeRole(ctx, r, acl.Update, b)
-}
-
-func (a roleHandlers) writeRole(ctx context.Context, r *httpapi.Request, op acl.Op, b roleBody) (*httpapi.Response, error) {
-	b.Roles = nil // a role has no roles
-	role := acl.Role{ID: b.ID, Name: b.Name, Description: b.Description, Grants: b.Grants}
+	role := acl.Role{ID: id, Name: b.Name, Description: b.Description}
+	role.Grants = normalizeGrants(acl.Grants{
+		Policies:          b.Policies,
+		ServiceIdentities: b.ServiceIdentities,
+		NodeIdentities:    b.NodeIdentities,
+		TemplatedPolicies: b.TemplatedPolicies,
+	})
 	change := &acl.RoleChange{Op: op, Role: role}
 	if err := a.applyWithOptionalCAS(ctx, r, acl.TypeRole, change, acl.CASChange{Role: change}); err != nil {
 		return nil, err
 	}
-	return stripQueryMeta(a.readRoleResponse(ctx, query.Options{}, acl.RoleByID, b.ID))
+	return stripQueryMeta(a.readRoleResponse(ctx, query.Options{}, acl.RoleByID, id))
 }
 
 func (a roleHandlers) handleDeleteRole(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
-	id := r.PathValue("id")
+	id, err := parsePathID(r, "role")
+	if err != nil {
+		return nil, err
+	}
 	row, _, err := readRow(ctx, a.aclAPI, query.Options{}, bindLookupArg(acl.RoleByID, id))
 	if row == nil && err == nil {
 		err = failure.New(failure.NotFound, "Cannot find role to delete")
@@ -170,13 +178,4 @@ func (a roleHandlers) handleDeleteRole(ctx context.Context, r *httpapi.Request) 
 	}
 	change := &acl.RoleChange{Op: acl.Delete, Role: acl.Role{ID: id}}
 	return successResponse, a.applyWithOptionalCAS(ctx, r, acl.TypeRole, change, acl.CASChange{Role: change})
-}
-
-// unixNanoToTime converts a stored time. It returns nil for 0.
-func unixNanoToTime(ns int64) *time.Time {
-	if ns == 0 {
-		return nil
-	}
-	t := time.Unix(0, ns).UTC()
-	return &t
 }

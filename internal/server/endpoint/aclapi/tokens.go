@@ -1,9 +1,8 @@
 package aclapi
 
 import (
+	"cmp"
 	"context"
-	"encoding/json"
-	"errors"
 	"math"
 	"slices"
 	"strings"
@@ -13,6 +12,7 @@ import (
 
 	"github.com/ctl-sh/ctl/internal/api"
 	"github.com/ctl-sh/ctl/internal/httpapi"
+	"github.com/ctl-sh/ctl/internal/server/endpoint"
 	"github.com/ctl-sh/ctl/internal/state/acl"
 	"github.com/ctl-sh/ctl/internal/state/acl/authz"
 	"github.com/ctl-sh/ctl/internal/state/query"
@@ -38,9 +38,21 @@ type tokenJSON struct {
 func newTokenJSON(tx *store.Txn, t *acl.Token) (tokenJSON, error) {
 	g, err := refreshAndPruneLinks(tx, t.Grants)
 	return tokenJSON{
-		t.AccessorID, t.SecretID, t.Description, g, t.Local, t.AuthMethod, unixNanoToTime(t.Expires), time.Unix(0, t.Created).UTC(),
+		t.AccessorID, t.SecretID, t.Description, g, t.Local, t.AuthMethod, expirationTime(t), time.Unix(0, t.Created).UTC(),
 		t.Hash(), t.CreateIndex, t.ModifyIndex,
 	}, err
+}
+
+// expirationTime returns the token's expiration time as the client wrote it, or nil if it never expires.
+func expirationTime(t *acl.Token) *time.Time {
+	if t.Expires == 0 {
+		return nil
+	}
+	at, err := time.Parse(time.RFC3339Nano, t.ExpiresText)
+	if err != nil {
+		at = time.Unix(0, t.Expires).UTC()
+	}
+	return &at
 }
 
 // redactSecret hides the secret unless auth has acl:write.
@@ -108,15 +120,17 @@ func localTokensFirstRank(t tokenJSON) int {
 
 // parseTokenFilter returns the predicate for a token list request. At most one filter parameter is allowed.
 func parseTokenFilter(r *httpapi.Request) (func(*acl.Token) bool, error) {
+	policy, policyErr := parseIDParam(r, "policy", "token")
+	role, roleErr := parseIDParam(r, "role", "token")
 	all := func(*acl.Token) bool { return true }
 	matches, numFilters := all, 0
 	for param, by := range map[string]func(t *acl.Token, value string) bool{
-		"policy":     func(t *acl.Token, id string) bool { return containsLink(t.Grants.Policies, id) },
-		"role":       func(t *acl.Token, id string) bool { return containsLink(t.Grants.Roles, id) },
+		"policy":     func(t *acl.Token, _ string) bool { return containsLink(t.Grants.Policies, policy) },
+		"role":       func(t *acl.Token, _ string) bool { return containsLink(t.Grants.Roles, role) },
 		"authmethod": func(t *acl.Token, name string) bool { return strings.EqualFold(t.AuthMethod, name) },
 		"servicename": func(t *acl.Token, name string) bool {
 			for _, s := range t.Grants.ServiceIdentities {
-				if s.ServiceName == name {
+				if strings.EqualFold(s.ServiceName, name) {
 					return true
 				}
 			}
@@ -131,7 +145,27 @@ func parseTokenFilter(r *httpapi.Request) (func(*acl.Token) bool, error) {
 	if numFilters > 1 {
 		return nil, failure.New(failure.Invalid, "can only filter by one of policy, role, serviceName, or methodName at a time")
 	}
-	return matches, nil
+	return matches, cmp.Or(policyErr, roleErr)
+}
+
+// parsePathAccessor returns the accessor in the path, in its original case.
+func parsePathAccessor(r *httpapi.Request) (string, error) {
+	id, err := requirePathValue(r, "id", "token AccessorID")
+	if err == nil {
+		_, err = endpoint.ParseLookupID("acl token", id)
+	}
+	return id, err
+}
+
+// tokenByAccessor is like acl.TokenByAccessor, but also tries the accessor in lower and upper case: clients can choose
+// accessors, which are stored as written.
+func tokenByAccessor(ws store.WatchSet, tx *store.Txn, accessor string) (t *acl.Token, res query.Result, err error) {
+	for _, spelling := range []string{accessor, strings.ToLower(accessor), strings.ToUpper(accessor)} {
+		if t, res, err = acl.TokenByAccessor(ws, tx, spelling); t != nil || err != nil {
+			break
+		}
+	}
+	return t, res, err
 }
 
 func (a *aclAPI) handleGetToken(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
@@ -139,10 +173,11 @@ func (a *aclAPI) handleGetToken(ctx context.Context, r *httpapi.Request) (*httpa
 	if err != nil {
 		return nil, err
 	}
-	if err := checkUUIDLength("token", r.PathValue("id")); err != nil {
+	id, err := parsePathAccessor(r)
+	if err != nil {
 		return nil, err
 	}
-	return a.readTokenResponse(ctx, r.Options, acl.TokenByAccessor, r.PathValue("id"), r.Has("expanded"), func(t *tokenJSON) { t.redactSecret(auth) })
+	return a.readTokenResponse(ctx, r.Options, tokenByAccessor, id, r.Has("expanded"), func(t *tokenJSON) { t.redactSecret(auth) })
 }
 
 // handleGetSelfToken returns the request's token, including the secret, which the client already knows. It finds none
@@ -215,7 +250,7 @@ func (a *aclAPI) expandToken(ws store.WatchSet, tx *store.Txn, t *acl.Token, out
 	return full, nil
 }
 
-// tokenBody is the body of a request to write a token. Other fields, which clients send back, are ignored.
+// tokenBody is the body of a request to write a token.
 type tokenBody struct {
 	AccessorID, SecretID, Description string
 	acl.Grants
@@ -223,32 +258,10 @@ type tokenBody struct {
 	AuthMethod     string
 	ExpirationTime *time.Time
 	ExpirationTTL  jsonDuration
-}
-
-// jsonDuration is a duration encoded as a string or a number of nanoseconds.
-type jsonDuration time.Duration
-
-// UnmarshalJSON implements json.Unmarshaler.
-func (l *jsonDuration) UnmarshalJSON(b []byte) error {
-	var v any
-	if err := json.Unmarshal(b, &v); err != nil {
-		return err
-	}
-	switch v := v.(type) {
-	case nil:
-	case float64:
-		*l = jsonDuration(v)
-	case string:
-		if v == "" {
-			return nil
-		}
-		d, err := time.ParseDuration(v)
-		*l = jsonDuration(d)
-		return err
-	default:
-		return errors.New("must be a duration such as \"1h\", or a number of nanoseconds")
-	}
-	return nil
+	// Name, which newer clients have, and CreateTime are ignored.
+	Name       string
+	CreateTime time.Time
+	ignoredFields
 }
 
 // expirationUnixNano returns the token's expiration time, or 0 if it never expires.
@@ -267,86 +280,138 @@ func (b *tokenBody) expirationUnixNano(now time.Time) (int64, error) {
 	case at.IsZero():
 		at = now.Add(time.Duration(b.ExpirationTTL))
 	}
-	if at.After(maxExpirationTime) {
-		at = maxExpirationTime
-	}
-	if left := at.Sub(now); left < minTokenTTL {
+	switch left := at.Sub(now); {
+	case left < 0:
+		return 0, failure.New(failure.Invalid, "ExpirationTime cannot be before CreateTime")
+	case left < minTokenTTL:
 		return 0, failure.Newf(failure.Invalid, "ExpirationTime cannot be less than %s in the future (was %s)", minTokenTTL, left.Round(time.Millisecond))
 	}
-	return at.UnixNano(), nil
+	return clampToUnixNano(at), nil
 }
 
-// maxExpirationTime is the latest time that the state can store.
-var maxExpirationTime = time.Unix(0, math.MaxInt64)
+// clampToUnixNano returns at, or the latest time that the state can store.
+func clampToUnixNano(at time.Time) int64 {
+	if at.After(time.Unix(0, math.MaxInt64)) {
+		return math.MaxInt64
+	}
+	return at.UnixNano()
+}
 
 func (b *tokenBody) toToken() acl.Token {
-	return acl.Token{AccessorID: b.AccessorID, SecretID: b.SecretID, Description: b.Description, Grants: b.Grants, Local: b.Local, AuthMethod: b.AuthMethod}
+	return acl.Token{
+		AccessorID:  b.AccessorID,
+		SecretID:    b.SecretID,
+		Description: b.Description,
+		Grants:      normalizeGrants(b.Grants),
+		Local:       b.Local,
+		AuthMethod:  b.AuthMethod,
+	}
 }
+
+const tokenDecodingFailed = "Token decoding failed"
 
 func (a *aclAPI) handleCreateToken(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
 	var b tokenBody
-	if err := r.DecodeBody(&b, true); err != nil {
+	if err := decodeBody(r, tokenDecodingFailed, &b); err != nil {
 		return nil, err
-	}
-	if b.AuthMethod != "" {
-		return nil, failure.New(failure.Invalid, "AuthMethod field is disallowed outside of login")
 	}
 	return a.createTokenFromBody(ctx, &b)
 }
 
 // createTokenFromBody creates a token, generating random IDs where b has none.
 func (a *aclAPI) createTokenFromBody(ctx context.Context, b *tokenBody) (*httpapi.Response, error) {
+	if b.AuthMethod != "" {
+		return nil, failure.New(failure.Invalid, "AuthMethod field is disallowed outside of login")
+	}
 	if err := a.checkLocalTokensEnabled(); err != nil {
 		return nil, err
 	}
-	for _, id := range []struct {
-		name  string
-		value *string
-	}{{"AccessorID", &b.AccessorID}, {"SecretID", &b.SecretID}} {
-		if *id.value == "" {
-			*id.value = uuid.NewString()
-		} else if len(*id.value) != 36 || uuid.Validate(*id.value) != nil {
-			return nil, failure.Newf(failure.Invalid, "Invalid Token: %s - not a valid UUID", id.name)
-		}
+	t, now := b.toToken(), time.Now()
+	t.AccessorID, t.SecretID = cmp.Or(t.AccessorID, uuid.NewString()), cmp.Or(t.SecretID, uuid.NewString())
+	t.Created = now.UnixNano()
+	err := cmp.Or(a.checkNewTokenID("AccessorID", t.AccessorID), a.checkNewTokenID("SecretID", t.SecretID))
+	if err != nil {
+		return nil, err
 	}
-	now := time.Now()
-	t := b.toToken()
-	var err error
 	if t.Expires, err = b.expirationUnixNano(now); err != nil {
 		return nil, err
 	}
-	t.Created = now.UnixNano()
-	if err := a.applyCommand(ctx, acl.TypeToken, &acl.TokenChange{Op: acl.Create, Token: t}); err != nil {
+	if t.Expires != 0 && b.ExpirationTTL == 0 {
+		if text := b.ExpirationTime.Format(time.RFC3339Nano); text != expirationTime(&t).Format(time.RFC3339Nano) {
+			t.ExpiresText = text
+		}
+	}
+	err = a.applyCommand(ctx, acl.TypeToken, &acl.TokenChange{Op: acl.Create, Token: t})
+	if t.ExpiresText != "" && failure.Is(err, failure.Unsupported) { // older servers store only the instant
+		t.ExpiresText = ""
+		err = a.applyCommand(ctx, acl.TypeToken, &acl.TokenChange{Op: acl.Create, Token: t})
+	}
+	if err != nil {
 		return nil, err
 	}
 	return a.readBackTokenResponse(ctx, t.AccessorID)
+}
+
+// reservedIDPrefix starts the IDs of built-in objects.
+const reservedIDPrefix = "00000000-0000-0000-0000-0000000000"
+
+// checkNewTokenID fails with Invalid unless id can be the accessor or secret of a new token; field says which. It must
+// be neither the accessor nor the secret of another token, because accessors are not confidential.
+func (a *aclAPI) checkNewTokenID(field, id string) error {
+	switch {
+	case !isUUID(id):
+		return failure.Newf(failure.Invalid, "Invalid Token: %s - not a valid UUID", field)
+	case strings.HasPrefix(id, reservedIDPrefix):
+		return failure.Newf(failure.Invalid, "Invalid Token: %s - UUIDs with the prefix %q are reserved", field, reservedIDPrefix)
+	}
+	tx, _ := a.DB.Read()
+	same, _, err := tokenByAccessor(nil, tx, id)
+	if same == nil && err == nil {
+		same, _, err = acl.TokenBySecret(nil, tx, id)
+	}
+	if same != nil {
+		return failure.Newf(failure.Invalid, "Invalid Token: %s is already in use", field)
+	}
+	return err
 }
 
 func (a *aclAPI) readBackTokenResponse(ctx context.Context, accessor string) (*httpapi.Response, error) {
 	return stripQueryMeta(a.readTokenResponse(ctx, query.Options{}, acl.TokenByAccessor, accessor, false, func(*tokenJSON) {}))
 }
 
+// handleUpdateToken creates a token if the path has no accessor.
 func (a *aclAPI) handleUpdateToken(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
 	var b tokenBody
-	if err := r.DecodeBody(&b, true); err != nil {
+	if err := decodeBody(r, tokenDecodingFailed, &b); err != nil {
 		return nil, err
 	}
 	id := r.PathValue("id")
-	if b.AccessorID != "" && b.AccessorID != id {
-		return nil, failure.New(failure.BadRequest, "Token Accessor ID in URL and payload do not match")
-	}
-	b.AccessorID = id
-	t := b.toToken()
 	switch {
+	case b.AccessorID != "" && b.AccessorID != id:
+		return nil, failure.New(failure.BadRequest, "Token Accessor ID in URL and payload do not match")
+	case id == "":
+		return a.createTokenFromBody(ctx, &b)
+	}
+	old, err := a.findUnexpiredToken(ctx, tokenByAccessor, id)
+	switch {
+	case err != nil:
+		return nil, err
+	case old == nil:
+		return nil, failure.Newf(failure.Invalid, "Cannot find token %q", id)
+	case b.AuthMethod != "" && b.AuthMethod != old.AuthMethod:
+		return nil, failure.Newf(failure.Invalid, "Cannot change AuthMethod of %s", id)
 	case b.ExpirationTTL != 0:
 		return nil, failure.Newf(failure.Invalid, "Cannot change expiration time of %s", id)
-	case b.ExpirationTime != nil && !b.ExpirationTime.IsZero():
-		t.Expires = b.ExpirationTime.UnixNano()
+	}
+	t := b.toToken()
+	t.AccessorID = old.AccessorID
+	if b.ExpirationTime != nil && !b.ExpirationTime.IsZero() {
+		t.Expires = clampToUnixNano(*b.ExpirationTime)
 	}
 	if err := a.applyCommand(ctx, acl.TypeToken, &acl.TokenChange{Op: acl.Update, Token: t}); err != nil {
 		return nil, err
 	}
-	return a.readBackTokenResponse(ctx, id)
+	return a.readBackTokenResponse(ctx, t.AccessorID)
 }
 
 // findUnexpiredToken returns the token, or nil if it is missing or expired.
@@ -359,11 +424,15 @@ func (a *aclAPI) findUnexpiredToken(ctx context.Context, get func(store.WatchSet
 }
 
 func (a *aclAPI) handleCloneToken(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
-	var b struct{ Description string }
-	if err := r.DecodeBody(&b, true); err != nil {
+	var b tokenBody // only Description is used
+	if err := decodeBody(r, tokenDecodingFailed, &b); err != nil {
 		return nil, err
 	}
-	t, err := a.findUnexpiredToken(ctx, acl.TokenByAccessor, r.PathValue("id"))
+	id, err := parsePathAccessor(r)
+	if err != nil {
+		return nil, err
+	}
+	t, err := a.findUnexpiredToken(ctx, tokenByAccessor, id)
 	if t == nil && err == nil {
 		err = notExistError(failure.PermissionDenied, "token")
 	}
@@ -378,7 +447,8 @@ func (a *aclAPI) handleCloneToken(ctx context.Context, r *httpapi.Request) (*htt
 	if clone.Grants, err = refreshAndPruneLinks(tx, t.Grants); err != nil { // drops dangling links
 		return nil, err
 	}
-	clone.AccessorID, clone.SecretID, clone.Description, clone.Created = uuid.NewString(), uuid.NewString(), b.Description, time.Now().UnixNano()
+	clone.AccessorID, clone.SecretID, clone.Created = uuid.NewString(), uuid.NewString(), time.Now().UnixNano()
+	clone.Description = cmp.Or(b.Description, t.Description)
 	if err := a.applyCommand(ctx, acl.TypeToken, &acl.TokenChange{Op: acl.Create, Token: clone}); err != nil {
 		return nil, err
 	}
@@ -386,7 +456,14 @@ func (a *aclAPI) handleCloneToken(ctx context.Context, r *httpapi.Request) (*htt
 }
 
 func (a *aclAPI) handleDeleteToken(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
-	t, err := a.findUnexpiredToken(ctx, acl.TokenByAccessor, r.PathValue("id"))
+	id, err := requirePathValue(r, "id", "token AccessorID")
+	if err != nil {
+		return nil, err
+	}
+	if !isUUID(id) {
+		return nil, failure.New(failure.Invalid, "Accessor ID is missing or an invalid UUID")
+	}
+	t, err := a.findUnexpiredToken(ctx, tokenByAccessor, id)
 	switch {
 	case err != nil:
 	case t == nil:

@@ -12,7 +12,7 @@ const (
 
 // ValidPolicy reports whether a policy can have this name. It may contain one "/", as those of built-in policies do.
 func ValidPolicy(name string) bool {
-	return len(name) <= MaxBytes && hasOnlyNameChars(strings.Replace(name, "/", "", 1)) && !strings.HasPrefix(name, "/") && !strings.HasSuffix(name, "/")
+	return len(name) <= MaxBytes && hasOnlyNameChars(strings.Replace(name, "/", "", 1)) && !strings.HasPrefix(name, "/")
 }
 
 // ValidRole reports whether a role can have this name.

@@ -21,7 +21,7 @@ func TestNames(t *testing.T) {
 		{name: "a/b/c"},
 		{name: "/"},
 		{name: "/web"},
-		{name: "web/"},
+		{name: "web/", policy: true},
 		{name: "a b"},
 		{name: "é"},
 		{long, true, true, true, true},

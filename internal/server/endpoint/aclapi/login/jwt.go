@@ -1,16 +1,22 @@
 package login
 
 import (
+	"cmp"
 	"context"
 	"crypto"
+	"crypto/x509"
 	"errors"
 	"fmt"
+	"maps"
+	"net/url"
 	"slices"
 	"strconv"
 	"strings"
 	"time"
 
 	"github.com/hashicorp/cap/jwt"
+
+	"github.com/ctl-sh/ctl/internal/util/filter"
 )
 
 // jwtMethod validates JSON Web Tokens. Its field names match the public API.
@@ -22,30 +28,14 @@ type jwtMethod struct {
 	BoundIssuer                                        string
 	BoundAudiences                                     []string
 	ClaimMappings, ListClaimMappings                   map[string]string
-	ExpirationLeeway, NotBeforeLeeway, ClockSkewLeeway leeway
+	ExpirationLeeway, NotBeforeLeeway, ClockSkewLeeway time.Duration
 
 	keys []crypto.PublicKey
 }
 
-// leeway is a duration encoded as a string or a number of nanoseconds.
-type leeway time.Duration
-
-// UnmarshalJSON implements json.Unmarshaler.
-func (l *leeway) UnmarshalJSON(b []byte) error {
-	text := string(b)
-	if quoted, err := strconv.Unquote(text); err == nil {
-		d, err := time.ParseDuration(quoted)
-		*l = leeway(d)
-		return err
-	}
-	n, err := strconv.ParseInt(text, 10, 64)
-	*l = leeway(n)
-	return err
-}
-
 func parseJWTMethod(config []byte) (authenticator, error) {
 	m := &jwtMethod{}
-	if err := decodeStrict(config, m); err != nil {
+	if err := decodeConfig(config, m); err != nil {
 		return nil, err
 	}
 	sources := 0
@@ -70,8 +60,56 @@ func parseJWTMethod(config []byte) (authenticator, error) {
 	return m, nil
 }
 
+func (m *jwtMethod) validateConfig() error {
+	return cmp.Or(
+		validateKeySource("JWKS", m.JWKSURL, m.JWKSCACert),
+		validateKeySource("OIDCDiscovery", m.OIDCDiscoveryURL, m.OIDCDiscoveryCACert),
+		validateMappings("ClaimMappings", m.ClaimMappings),
+		validateMappings("ListClaimMappings", m.ListClaimMappings),
+	)
+}
+
+// validateKeySource validates the optional fields whose names are prefix followed by URL and CACert.
+func validateKeySource(prefix, address, caCert string) error {
+	switch u, err := url.Parse(address); {
+	case address == "" && caCert != "":
+		return fmt.Errorf("'%sCACert' should not be set unless '%[1]sURL' is set", prefix)
+	case caCert != "" && !x509.NewCertPool().AppendCertsFromPEM([]byte(caCert)):
+		return fmt.Errorf("error checking %sCACert: no PEM-encoded certificate found", prefix)
+	case address != "" && (err != nil || u.Host == "" || u.Scheme != "http" && u.Scheme != "https"):
+		return fmt.Errorf("error checking %sURL: %q is not an HTTP or HTTPS URL", prefix, address)
+	default:
+		return nil
+	}
+}
+
+// validateMappings fails if two claims map to the same attribute.
+func validateMappings(field string, mappings map[string]string) error {
+	names := slices.Sorted(maps.Values(mappings))
+	for i := 1; i < len(names); i++ {
+		if names[i] == names[i-1] {
+			return fmt.Errorf("%s contains multiple mappings for key %q", field, names[i])
+		}
+	}
+	return nil
+}
+
+func (*jwtMethod) validateSelector(selector string) error {
+	_, err := filter.Compile[struct {
+		Value map[string]string   `bexpr:"value"`
+		List  map[string][]string `bexpr:"list"`
+	}](selector)
+	return err
+}
+
 func (m *jwtMethod) signingAlgorithms() []jwt.Alg {
-	if len(m.JWTSupportedAlgs) == 0 {
+	switch {
+	case len(m.JWTSupportedAlgs) > 0:
+	case len(m.keys) > 0: // the type of a key determines its algorithms
+		return []jwt.Alg{
+			jwt.RS256, jwt.RS384, jwt.RS512, jwt.PS256, jwt.PS384, jwt.PS512, jwt.ES256, jwt.ES384, jwt.ES512, jwt.EdDSA,
+		}
+	default:
 		return []jwt.Alg{jwt.RS256}
 	}
 	algs := make([]jwt.Alg, len(m.JWTSupportedAlgs))
@@ -114,25 +152,26 @@ func (m *jwtMethod) authenticate(ctx context.Context, bearerToken string) (*Iden
 	}
 	claims, err := validator.Validate(ctx, bearerToken, jwt.Expected{
 		Issuer: issuer, Audiences: m.BoundAudiences, SigningAlgorithms: m.signingAlgorithms(),
-		ExpirationLeeway: time.Duration(m.ExpirationLeeway), NotBeforeLeeway: time.Duration(m.NotBeforeLeeway), ClockSkewLeeway: time.Duration(m.ClockSkewLeeway),
+		ExpirationLeeway: m.ExpirationLeeway, NotBeforeLeeway: m.NotBeforeLeeway, ClockSkewLeeway: m.ClockSkewLeeway,
 	})
 	if err != nil {
 		return nil, err
 	}
-	if _, has := claims["aud"]; has && len(m.BoundAudiences) == 0 {
+	if audiences, isList := claims["aud"].([]any); claims["aud"] != nil && (!isList || len(audiences) > 0) && len(m.BoundAudiences) == 0 {
 		return nil, errors.New("audience claim found in JWT but no audiences are bound; set BoundAudiences")
 	}
 	id := &Identity{Value: map[string]string{}, List: map[string][]string{}}
 	for claim, name := range m.ClaimMappings {
-		if v, ok := lookupClaim(claims, claim); ok {
+		if v := lookupClaim(claims, claim); v != nil {
+			var ok bool
 			if id.Value[name], ok = claimToString(v); !ok {
 				return nil, fmt.Errorf("claim %q must be a string or a number", claim)
 			}
 		}
 	}
 	for claim, name := range m.ListClaimMappings {
-		v, ok := lookupClaim(claims, claim)
-		if !ok {
+		v := lookupClaim(claims, claim)
+		if v == nil {
 			continue
 		}
 		list, isList := v.([]any)
@@ -150,33 +189,28 @@ func (m *jwtMethod) authenticate(ctx context.Context, bearerToken string) (*Iden
 	return id, nil
 }
 
-// lookupClaim returns a claim by name or, if name starts with a slash, by JSON Pointer.
-func lookupClaim(claims map[string]any, name string) (any, bool) {
+// lookupClaim returns a claim by name or, if name starts with a slash, by JSON Pointer. It is nil if missing.
+func lookupClaim(claims map[string]any, name string) any {
 	if !strings.HasPrefix(name, "/") {
-		v, ok := claims[name]
-		return v, ok
+		return claims[name]
 	}
 	var node any = claims
 	for part := range strings.SplitSeq(name[1:], "/") {
 		part = strings.ReplaceAll(strings.ReplaceAll(part, "~1", "/"), "~0", "~")
 		switch v := node.(type) {
 		case map[string]any:
-			next, ok := v[part]
-			if !ok {
-				return nil, false
-			}
-			node = next
+			node = v[part]
 		case []any:
 			i, err := strconv.Atoi(part)
 			if err != nil || i < 0 || i >= len(v) {
-				return nil, false
+				return nil
 			}
 			node = v[i]
 		default:
-			return nil, false
+			return nil
 		}
 	}
-	return node, true
+	return node
 }
 
 func claimToString(v any) (string, bool) {

@@ -13,6 +13,9 @@ import (
 	"net/url"
 	"strings"
 	"time"
+
+	"github.com/ctl-sh/ctl/internal/util/filter"
+	"github.com/ctl-sh/ctl/internal/util/lazyregexp"
 )
 
 const (
@@ -34,19 +37,20 @@ type kubernetesMethod struct {
 
 func parseKubernetesMethod(config []byte) (authenticator, error) {
 	m := &kubernetesMethod{}
-	if err := decodeStrict(config, m); err != nil {
+	if err := decodeConfig(config, m); err != nil {
 		return nil, err
 	}
-	u, err := url.Parse(m.Host)
 	switch {
 	case m.Host == "":
 		return nil, errors.New("Config.Host is required")
-	case err != nil || u.Host == "" || u.Scheme != "https" && u.Scheme != "http":
-		return nil, fmt.Errorf("Config.Host %q is not a valid URL, such as https://10.0.0.1:6443", m.Host)
-	case m.CACert == "" && u.Scheme == "https":
-		return nil, errors.New("Config.CACert is required")
 	case m.ServiceAccountJWT == "":
 		return nil, errors.New("Config.ServiceAccountJWT is required")
+	}
+	if u, err := url.Parse(m.Host); err != nil || u.Scheme == "" || u.Host == "" {
+		if u, err = url.Parse("https://" + m.Host); err != nil || u.Path != "" && u.Path != "/" {
+			return nil, fmt.Errorf("Config.Host must be a URL or a host:port pair: %q", m.Host)
+		}
+		m.Host = u.String()
 	}
 	transport := &http.Transport{Proxy: http.ProxyFromEnvironment, DisableKeepAlives: true}
 	if m.CACert != "" {
@@ -58,6 +62,26 @@ func parseKubernetesMethod(config []byte) (authenticator, error) {
 	}
 	m.client = &http.Client{Transport: transport, Timeout: kubernetesTimeout}
 	return m, nil
+}
+
+func (m *kubernetesMethod) validateConfig() error {
+	if m.CACert == "" {
+		return errors.New("Config.CACert is required")
+	}
+	if !jwtRegexp().MatchString(strings.Join(strings.Fields(m.ServiceAccountJWT), "")) {
+		return errors.New("Config.ServiceAccountJWT is not a valid JWT")
+	}
+	return nil
+}
+
+// jwtRegexp matches three parts in base64, the first of which is a JSON object.
+var jwtRegexp = lazyregexp.New(`^e[\w-]{2,}=*\.[\w=-]*\.[\w=-]*$`)
+
+func (*kubernetesMethod) validateSelector(selector string) error {
+	_, err := filter.Compile[struct {
+		ServiceAccount ServiceAccount `bexpr:"serviceaccount"`
+	}](selector)
+	return err
 }
 
 func (*kubernetesMethod) attributeNames() []string {
@@ -113,7 +137,7 @@ func (m *kubernetesMethod) doRequest(ctx context.Context, method, path string, b
 	if err != nil {
 		return err
 	}
-	req.Header.Set("Authorization", "Bearer "+m.ServiceAccountJWT)
+	req.Header.Set("Authorization", "Bearer "+strings.TrimSpace(m.ServiceAccountJWT))
 	req.Header.Set("Content-Type", "application/json")
 	resp, err := m.client.Do(req)
 	if err != nil {

@@ -5,19 +5,21 @@
 package login
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
-	"slices"
+	"reflect"
 	"strings"
+	"time"
+
+	"github.com/go-viper/mapstructure/v2"
 
 	"github.com/ctl-sh/ctl/internal/state/acl"
 	"github.com/ctl-sh/ctl/internal/state/acl/names"
 	"github.com/ctl-sh/ctl/internal/util/filter"
-	"github.com/ctl-sh/ctl/internal/util/lazyregexp"
+	"github.com/ctl-sh/ctl/internal/util/interpolate"
 )
 
 // Auth method types.
@@ -35,6 +37,10 @@ type authenticator interface {
 	authenticate(ctx context.Context, bearerToken string) (*Identity, error)
 	// attributeNames returns the attributes that binding rules can interpolate.
 	attributeNames() []string
+	// validateConfig applies the rules that only new configurations must meet: stored ones must keep working.
+	validateConfig() error
+	// validateSelector fails if a binding rule's selector is invalid for this type of method.
+	validateSelector(selector string) error
 }
 
 // Identity holds the attributes of an authenticated client. Binding rule selectors refer to its fields.
@@ -52,15 +58,22 @@ type ServiceAccount struct {
 	UID       string `bexpr:"uid"`
 }
 
-// interpolationValues returns the attributes that binding rules can interpolate, by name.
-func (i *Identity) interpolationValues() map[string]string {
-	all := map[string]string{
-		"serviceaccount.namespace": i.ServiceAccount.Namespace, "serviceaccount.name": i.ServiceAccount.Name, "serviceaccount.uid": i.ServiceAccount.UID,
+// newScope returns the variables for a binding rule of method m. Their values are in lower case, and empty for missing
+// claims.
+func (i *Identity) newScope(m authenticator) *interpolate.Scope {
+	values := map[string]string{
+		"serviceaccount.namespace": i.ServiceAccount.Namespace,
+		"serviceaccount.name":      i.ServiceAccount.Name,
+		"serviceaccount.uid":       i.ServiceAccount.UID,
 	}
 	for name, value := range i.Value {
-		all["value."+name] = value
+		values["value."+name] = value
 	}
-	return all
+	variables := map[string]string{}
+	for _, name := range m.attributeNames() {
+		variables[name] = strings.ToLower(values[name])
+	}
+	return interpolate.NewScope(variables)
 }
 
 func newAuthenticator(methodType string, config []byte) (authenticator, error) {
@@ -71,33 +84,50 @@ func newAuthenticator(methodType string, config []byte) (authenticator, error) {
 	return parse(config)
 }
 
-// ParseConfig validates an auth method's configuration without contacting its server, and returns it in canonical form.
-func ParseConfig(typ string, config []byte) ([]byte, error) {
-	if len(config) == 0 || string(config) == "null" {
-		config = []byte("{}")
-	}
-	if _, err := newAuthenticator(typ, config); err != nil {
+// EncodeConfig validates an auth method's configuration without contacting its server, and returns it as JSON.
+func EncodeConfig(typ string, config map[string]any) ([]byte, error) {
+	encoded, err := json.Marshal(config)
+	if err != nil {
 		return nil, err
 	}
-	var fields map[string]json.RawMessage
-	if err := json.Unmarshal(config, &fields); err != nil {
+	m, err := newAuthenticator(typ, encoded)
+	if err != nil {
 		return nil, err
 	}
-	return json.Marshal(fields) // sorted
+	return encoded, m.validateConfig()
 }
 
-// decodeStrict decodes config and rejects unknown fields, which may be misspelled restrictions.
-func decodeStrict(config []byte, out any) error {
-	d := json.NewDecoder(bytes.NewReader(config))
-	d.DisallowUnknownFields()
-	if err := d.Decode(out); err != nil {
-		return fmt.Errorf("Config: %w", err) //nolint:staticcheck // a field name
+// decodeConfig decodes config and rejects unknown fields, which may be misspelled restrictions. As in Consul, values
+// are converted to the type of their field: a string is a list with one element, and a number is a string.
+func decodeConfig(config []byte, out any) error {
+	var fields map[string]any
+	if err := json.Unmarshal(config, &fields); err != nil {
+		return err
+	}
+	d, err := mapstructure.NewDecoder(&mapstructure.DecoderConfig{
+		Result:           out,
+		WeaklyTypedInput: true,
+		ErrorUnused:      true,
+		DecodeHook:       parseDurationWithUnit,
+	})
+	if err == nil {
+		err = d.Decode(fields)
+	}
+	if err != nil {
+		return fmt.Errorf("error decoding config: %w", err)
 	}
 	return nil
 }
 
-// variableRegexp matches an attribute in a name, such as ${value.team}.
-var variableRegexp = lazyregexp.New(`\$\{([^}]*)\}`)
+// parseDurationWithUnit is a decode hook for durations such as "1m". Others are numbers of nanoseconds.
+func parseDurationWithUnit(_, to reflect.Type, value any) (any, error) {
+	if text, ok := value.(string); ok && to == reflect.TypeFor[time.Duration]() {
+		if d, err := time.ParseDuration(text); err == nil {
+			return d, nil
+		}
+	}
+	return value, nil
+}
 
 // Binding rule types.
 const (
@@ -108,37 +138,71 @@ const (
 	bindTemplate = "templated-policy"
 )
 
-// ValidateRule validates a binding rule for auth method m.
+// validBindName maps the bind types, except for bindTemplate, to the validation of their names.
+var validBindName = map[string]func(string) bool{
+	bindService: names.ValidIdentity,
+	bindNode:    names.ValidIdentity,
+	bindRole:    names.ValidRole,
+	bindPolicy:  names.ValidPolicy,
+}
+
+// ValidateRule validates a binding rule for auth method m. The rule must yield a valid name if every attribute is an
+// ordinary word.
 func ValidateRule(m *acl.AuthMethod, r *acl.BindingRule) error {
 	parsed, err := newAuthenticator(m.Type, m.Config)
 	if err != nil {
 		return err
 	}
-	if !slices.Contains([]string{bindService, bindNode, bindRole, bindPolicy, bindTemplate}, r.BindType) {
-		return fmt.Errorf("unknown BindType %q: use service, node, role, policy or templated-policy", r.BindType)
-	}
-	if r.BindName == "" {
-		return errors.New("no BindName is set")
-	}
-	if r.BindVars != nil && r.BindType != bindTemplate {
-		return errors.New("BindVars can only be set with the BindType templated-policy")
-	}
-	if _, err := filter.Compile[Identity](r.Selector); err != nil {
+	if err := parsed.validateSelector(r.Selector); err != nil {
 		return fmt.Errorf("invalid Selector: %w", err)
 	}
-	texts := []string{r.BindName}
-	if r.BindVars != nil {
-		texts = append(texts, r.BindVars.Name)
+	switch {
+	case r.BindType != bindTemplate && validBindName[r.BindType] == nil:
+		return fmt.Errorf("unknown BindType %q: use service, node, role, policy or templated-policy", r.BindType)
+	case r.BindName == "":
+		return errors.New("no BindName is set")
+	case r.BindVars != nil && r.BindType != bindTemplate:
+		return errors.New("BindVars can only be set with the BindType templated-policy")
 	}
-	known := parsed.attributeNames()
-	for _, text := range texts {
-		for _, found := range variableRegexp().FindAllStringSubmatch(text, -1) {
-			if !slices.Contains(known, found[1]) {
-				return fmt.Errorf("invalid BindName: unknown variable accessed: %s; available variables: %s", found[1], cmp.Or(strings.Join(known, ", "), "none, because ClaimMappings is empty"))
-			}
-		}
+	known, samples := parsed.attributeNames(), map[string]string{}
+	for _, name := range known {
+		samples[name] = "sample"
 	}
-	return nil
+	name, err := interpolate.NewScope(samples).Eval(nameExpression(r))
+	switch {
+	case err != nil:
+		available := cmp.Or(strings.Join(known, ", "), "none, because ClaimMappings is empty")
+		return fmt.Errorf("invalid BindName: %w; available variables: %s", err, available)
+	case r.BindType == bindTemplate:
+		_, err := templatedPolicy(r, name).Preview()
+		return err
+	case !validBindName[r.BindType](name):
+		return fmt.Errorf("invalid BindName: %q is not a valid %s name", name, r.BindType)
+	default:
+		return nil
+	}
+}
+
+// nameExpression returns the part of a rule that is interpolated. The name of a template is not, or a claim could
+// select one with more permissions.
+func nameExpression(r *acl.BindingRule) string {
+	switch {
+	case r.BindType != bindTemplate:
+		return r.BindName
+	case r.BindVars != nil:
+		return r.BindVars.Name
+	default:
+		return ""
+	}
+}
+
+// templatedPolicy returns what a rule of type bindTemplate grants; name is the value of its variable.
+func templatedPolicy(r *acl.BindingRule, name string) acl.TemplatedPolicy {
+	t := acl.TemplatedPolicy{TemplateName: r.BindName}
+	if name != "" {
+		t.TemplateVariables = &acl.TemplateVariables{Name: name}
+	}
+	return t
 }
 
 // Authenticate validates a login's bearer token and returns the client's identity.
@@ -150,12 +214,12 @@ func Authenticate(ctx context.Context, m *acl.AuthMethod, bearerToken string) (*
 	return parsed.authenticate(ctx, bearerToken)
 }
 
-// Grants returns what the binding rules grant to i. Roles and policies are linked by name; the caller must drop those
-// that do not exist. The result is empty if no rule matches.
-func (i *Identity) Grants(bindings []*acl.BindingRule, datacenter string) (g acl.Grants, err error) {
-	values := i.interpolationValues()
-	interpolate := func(text string) string {
-		return variableRegexp().ReplaceAllStringFunc(text, func(v string) string { return values[v[2:len(v)-1]] })
+// Grants returns what the binding rules of method m grant to i. Roles and policies are linked by name; the caller must
+// drop those that do not exist. The result is empty if no rule matches.
+func (i *Identity) Grants(m *acl.AuthMethod, bindings []*acl.BindingRule, datacenter string) (g acl.Grants, err error) {
+	parsed, err := newAuthenticator(m.Type, m.Config)
+	if err != nil {
+		return g, err
 	}
 	for _, r := range bindings {
 		selector, err := filter.Compile[Identity](r.Selector)
@@ -165,12 +229,15 @@ func (i *Identity) Grants(bindings []*acl.BindingRule, datacenter string) (g acl
 		if !selector.Match(i) {
 			continue
 		}
-		name := interpolate(r.BindName)
+		name, err := i.newScope(parsed).Eval(nameExpression(r))
+		if err != nil {
+			return g, fmt.Errorf("cannot compute %q bind name for bind target: %w", r.BindType, err)
+		}
 		if r.BindType == bindService || r.BindType == bindNode {
-			name = strings.ToLower(name)
-			if !names.ValidIdentity(name) {
-				return g, fmt.Errorf("computed %q bind name for bind target is invalid: %q", r.BindType, name)
-			}
+			name = strings.ToLower(name) // earlier versions accepted rules with capital letters
+		}
+		if valid := validBindName[r.BindType]; valid != nil && !valid(name) {
+			return g, fmt.Errorf("computed %q bind name for bind target is invalid: %q", r.BindType, name)
 		}
 		switch r.BindType {
 		case bindService:
@@ -182,11 +249,7 @@ func (i *Identity) Grants(bindings []*acl.BindingRule, datacenter string) (g acl
 		case bindPolicy:
 			g.Policies = append(g.Policies, acl.Link{Name: name})
 		case bindTemplate:
-			t := acl.TemplatedPolicy{TemplateName: name}
-			if r.BindVars != nil {
-				t.TemplateVariables = &acl.TemplateVariables{Name: interpolate(r.BindVars.Name)}
-			}
-			g.TemplatedPolicies = append(g.TemplatedPolicies, t)
+			g.TemplatedPolicies = append(g.TemplatedPolicies, templatedPolicy(r, name))
 		}
 	}
 	return g, nil

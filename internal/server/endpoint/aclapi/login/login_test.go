@@ -80,11 +80,7 @@ func (i *issuer) signToken(t *testing.T, changes map[string]any) string {
 
 func authenticator(t *testing.T, typ string, settings map[string]any) *acl.AuthMethod {
 	t.Helper()
-	b, err := json.Marshal(settings)
-	if err != nil {
-		t.Fatal(err)
-	}
-	config, err := login.ParseConfig(typ, b)
+	config, err := login.EncodeConfig(typ, settings)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -169,8 +165,8 @@ func TestKeysFromServers(t *testing.T) {
 }
 
 func TestKubernetes(t *testing.T) {
-	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if r.Header.Get("Authorization") != "Bearer reviewer" {
+	server := httptest.NewTLSServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.Header.Get("Authorization") != "Bearer e30.e30.reviewer" {
 			w.WriteHeader(http.StatusUnauthorized)
 			return
 		}
@@ -189,7 +185,11 @@ func TestKubernetes(t *testing.T) {
 		}
 	}))
 	defer server.Close()
-	m := authenticator(t, login.Kubernetes, map[string]any{"Host": server.URL, "ServiceAccountJWT": "reviewer"})
+	m := authenticator(t, login.Kubernetes, map[string]any{
+		"Host":              server.Listener.Addr().String(), // without a scheme
+		"CACert":            string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: server.Certificate().Raw})),
+		"ServiceAccountJWT": "e30.e30.reviewer\n",
+	})
 	id, err := login.Authenticate(t.Context(), m, "pod")
 	if err != nil || id.ServiceAccount != (login.ServiceAccount{Namespace: "shop", Name: "frontend", UID: "u1"}) {
 		t.Errorf("%+v, %v", id, err)
@@ -208,39 +208,81 @@ func TestSettings(t *testing.T) {
 		{"jwt", `{"JWKSURL":"http://a","BoundIsuer":"x"}`, `BoundIsuer`},
 		{"bogus", `{}`, `Type should be one of: [jwt kubernetes]`},
 		{"kubernetes", `{}`, `Config.Host is required`},
-		{"kubernetes", `{"Host":"https://k"}`, `Config.CACert is required`},
-		{"kubernetes", `{"Host":"k:6443"}`, `is not a valid URL`},
+		{"kubernetes", `{"Host":"k:6443","ServiceAccountJWT":"e30.e30."}`, `Config.CACert is required`},
+		{"kubernetes", `{"Host":"k/x","ServiceAccountJWT":"e30.e30."}`, `must be a URL or a host:port pair`},
+		{"jwt", `{"JWKSURL":"a"}`, `not an HTTP or HTTPS URL`},
+		{"jwt", `{"JWKSURL":"http://a","JWKSCACert":"x"}`, `error checking JWKSCACert`},
+		{"jwt", `{"JWKSURL":"http://a","OIDCDiscoveryCACert":"x"}`, `should not be set unless`},
+		{"jwt", `{"JWKSURL":"http://a","ClaimMappings":{"a":"x","b":"x"}}`, `multiple mappings for key "x"`},
 	} {
-		if _, err := login.ParseConfig(c.typ, []byte(c.config)); err == nil || !strings.Contains(err.Error(), c.want) {
+		var config map[string]any
+		if err := json.Unmarshal([]byte(c.config), &config); err != nil {
+			t.Fatal(err)
+		}
+		if _, err := login.EncodeConfig(c.typ, config); err == nil || !strings.Contains(err.Error(), c.want) {
 			t.Errorf("%s %s: %v, want %s", c.typ, c.config, err, c.want)
 		}
 	}
 }
 
+func TestConfigValuesAreConverted(t *testing.T) {
+	i := newIssuer(t)
+	m := authenticator(t, login.JWT, map[string]any{
+		"JWTValidationPubKeys": i.publicKeyPEM(t),
+		"BoundAudiences":       "ctl",
+		"ClaimMappings":        []any{map[string]any{"name": "name"}},
+		"ExpirationLeeway":     "1m",
+		"NotBeforeLeeway":      "60",
+		"ClockSkewLeeway":      nil,
+	})
+	if want := `"BoundAudiences":"ctl"`; !strings.Contains(string(m.Config), want) {
+		t.Errorf("stored %s, want %s as written", m.Config, want)
+	}
+	if id, err := login.Authenticate(t.Context(), m, i.signToken(t, nil)); err != nil || id.Value["name"] != "web" {
+		t.Errorf("got %v, %v; want the name web", id, err)
+	}
+	if id, err := login.Authenticate(t.Context(), m, i.signToken(t, map[string]any{"aud": "c"})); err == nil {
+		t.Errorf("another audience was accepted as %v", id)
+	}
+}
+
+func TestClaimsAreOnlyData(t *testing.T) {
+	m := authenticator(t, login.JWT, jwtSettings("JWKSURL", "http://127.0.0.1"))
+	for _, claim := range []string{"${value.team}", `a" { policy = "write" } key "b`, "", strings.Repeat("a", 1<<20)} {
+		id := &login.Identity{Value: map[string]string{"name": claim, "team": "ops"}}
+		for _, bindType := range []string{"service", "node", "role", "policy"} {
+			if g, err := id.Grants(m, []*acl.BindingRule{{BindType: bindType, BindName: "${value.name}"}}, "dc1"); err == nil {
+				t.Errorf("the claim %.50q as a %s: got %+v, want an error", claim, bindType, g)
+			}
+		}
+	}
+}
+
 func TestGrants(t *testing.T) {
-	id := &login.Identity{Value: map[string]string{"name": "web", "team": "ops"}, List: map[string][]string{"groups": {"a", "b"}}}
+	m := authenticator(t, login.JWT, jwtSettings("JWKSURL", "http://127.0.0.1"))
+	id := &login.Identity{Value: map[string]string{"name": "Web", "team": "ops"}, List: map[string][]string{"groups": {"a", "b"}}}
 	rules := func(list ...acl.BindingRule) (all []*acl.BindingRule) {
 		for i := range list {
 			all = append(all, &list[i])
 		}
 		return all
 	}
-	g, err := id.Grants(rules(
+	g, err := id.Grants(m, rules(
 		acl.BindingRule{BindType: "service", BindName: "dev-${value.name}", Selector: "value.team==ops and b in list.groups"},
 		acl.BindingRule{BindType: "service", BindName: "never", Selector: "value.team==dev"},
 		acl.BindingRule{BindType: "role", BindName: "${value.team}"},
 		acl.BindingRule{BindType: "node", BindName: "n-${value.name}"},
-		acl.BindingRule{BindType: "policy", BindName: "p"},
+		acl.BindingRule{BindType: "policy", BindName: `${value.name == "web" ? "p" : "q"}${value.number}`},
 		acl.BindingRule{BindType: "templated-policy", BindName: "builtin/service", BindVars: &acl.TemplateVariables{Name: "${value.name}"}},
 	), "dc1")
 	got, _ := json.Marshal(g)
 	const want = `{"Policies":[{"ID":"","Name":"p"}],"Roles":[{"ID":"","Name":"ops"}],"ServiceIdentities":[{"ServiceName":"dev-web"}],` +
-		`"NodeIdentities":[{"NodeName":"n-web","Datacenter":"dc1"}],"TemplatedPolicies":[{"TemplateName":"builtin/service","TemplateVariables":{"Name":"web"}}]}`
+		`"NodeIdentities":[{"NodeName":"n-web","Datacenter":"dc1"}],"TemplatedPolicies":[{"TemplateName":"builtin/service","TemplateVariables":{"name":"web"}}]}`
 	if err != nil || string(got) != want {
 		t.Errorf("%v\n got %s\nwant %s", err, got, want)
 	}
 	id.Value["name"] = "bad name"
-	if _, err := id.Grants(rules(acl.BindingRule{BindType: "node", BindName: "n-${value.name}"}), "dc1"); err == nil || !strings.Contains(err.Error(), `computed "node" bind name for bind target is invalid: "n-bad name"`) {
+	if _, err := id.Grants(m, rules(acl.BindingRule{BindType: "node", BindName: "n-${value.name}"}), "dc1"); err == nil || !strings.Contains(err.Error(), `computed "node" bind name for bind target is invalid: "n-bad name"`) {
 		t.Error(err)
 	}
 }
@@ -252,6 +294,11 @@ func TestBindingRules(t *testing.T) {
 		want string
 	}{
 		{acl.BindingRule{BindType: "service", BindName: "${value.bogus}"}, "unknown variable accessed: value.bogus; available variables: value.name, value.number, value.team"},
+		{acl.BindingRule{BindType: "service", BindName: "Web"}, "invalid BindName"},
+		{acl.BindingRule{BindType: "role", BindName: "${"}, "invalid BindName: parse error"},
+		{acl.BindingRule{BindType: "templated-policy", BindName: "builtin/${value.name}"}, "no such ACL templated policy"},
+		{acl.BindingRule{BindType: "templated-policy", BindName: "builtin/service"}, "requires the Name variable"},
+		{acl.BindingRule{BindType: "service", BindName: "x", Selector: "serviceaccount.name!=a"}, "invalid Selector"},
 		{acl.BindingRule{BindType: "service"}, "no BindName"},
 		{acl.BindingRule{BindType: "servce", BindName: "x"}, "unknown BindType"},
 		{acl.BindingRule{BindType: "service", BindName: "x", Selector: "value.team=="}, "invalid Selector"},

@@ -14,7 +14,7 @@ const all: Grants = {
   Roles: [{ ID: '2', Name: 'ops' }],
   ServiceIdentities: [{ ServiceName: 'web', Datacenters: ['dc1'] }],
   NodeIdentities: [{ NodeName: 'n1', Datacenter: 'dc1' }],
-  TemplatedPolicies: [{ TemplateName: 'builtin/service', TemplateVariables: { Name: 'api' }, Datacenters: ['dc2'] }],
+  TemplatedPolicies: [{ TemplateName: 'builtin/service', TemplateVariables: { name: 'api' }, Datacenters: ['dc2'] }],
 };
 
 test('a form keeps all fields of the grants that it shows', () => {

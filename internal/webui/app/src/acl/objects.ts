@@ -14,7 +14,7 @@ export interface NodeIdentity {
 }
 export interface TemplatedPolicy {
   TemplateName: string;
-  TemplateVariables?: { Name?: string };
+  TemplateVariables?: { name?: string };
   Datacenters?: string[];
 }
 
@@ -103,7 +103,7 @@ export function grantNames(g: Grants): string[] {
     ...(g.Policies ?? []).map(p => p.Name ?? p.ID ?? ''),
     ...(g.ServiceIdentities ?? []).map(s => 'service ' + s.ServiceName),
     ...(g.NodeIdentities ?? []).map(n => 'node ' + n.NodeName),
-    ...(g.TemplatedPolicies ?? []).map(t => [t.TemplateName, t.TemplateVariables?.Name].filter(Boolean).join(' ')),
+    ...(g.TemplatedPolicies ?? []).map(t => [t.TemplateName, t.TemplateVariables?.name].filter(Boolean).join(' ')),
   ];
 }
 
@@ -141,7 +141,7 @@ export function parseGrants(text: string, datacenter: string, old: Grants = {}):
     else if (kind === 'role') g.Roles.push({ Name: name });
     else if (kind === 'service') g.ServiceIdentities.push({ ServiceName: name });
     else if (kind === 'node') g.NodeIdentities.push({ NodeName: name, Datacenter: more ?? datacenter });
-    else if (kind === 'template') g.TemplatedPolicies.push({ TemplateName: name, ...(more && { TemplateVariables: { Name: more } }) });
+    else if (kind === 'template') g.TemplatedPolicies.push({ TemplateName: name, ...(more && { TemplateVariables: { name: more } }) });
     else return { grants: g, invalidLine: line };
   }
   return { grants: g };
@@ -161,6 +161,6 @@ function grantLines(g: Grants): [string, { field: keyof Grants; grant: unknown }
     ...lines('Roles', g.Roles, r => `role ${r.Name ?? r.ID}`),
     ...lines('ServiceIdentities', g.ServiceIdentities, s => `service ${s.ServiceName}`),
     ...lines('NodeIdentities', g.NodeIdentities, n => `node ${n.NodeName} ${n.Datacenter}`),
-    ...lines('TemplatedPolicies', g.TemplatedPolicies, t => `template ${t.TemplateName} ${t.TemplateVariables?.Name ?? ''}`.trim()),
+    ...lines('TemplatedPolicies', g.TemplatedPolicies, t => `template ${t.TemplateName} ${t.TemplateVariables?.name ?? ''}`.trim()),
   ];
 }

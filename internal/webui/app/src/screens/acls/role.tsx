@@ -32,7 +32,7 @@ function RoleDetails({ r }: { r: Role }) {
   const identities = [
     ...(r.ServiceIdentities ?? []).map(s => `service ${s.ServiceName}`),
     ...(r.NodeIdentities ?? []).map(n => `node ${n.NodeName} in ${n.Datacenter}`),
-    ...(r.TemplatedPolicies ?? []).map(t => `template ${t.TemplateName} ${t.TemplateVariables?.Name ?? ''}`),
+    ...(r.TemplatedPolicies ?? []).map(t => `template ${t.TemplateName} ${t.TemplateVariables?.name ?? ''}`),
   ];
   return (
     <>

@@ -31,7 +31,7 @@ function RoleForm({ old, clone, close }: { old?: Role; clone: boolean; close: ()
   const description = useSignal(old?.Description ?? '');
   const grantsText = useSignal(old ? formatGrants(old) : '');
   const submit = async () => {
-    const body = { Name: name.value.trim(), Description: description.value, ...parseGrantsOrThrow(grantsText.value, old) };
+    const body = { Name: name.value.trim(), Description: description.value, ...parseGrantsOrThrow(grantsText.value, old), Roles: undefined };
     if (old && !clone) {
       const at = encodePath`acl/role/${old.ID}`;
       await assertUnmodified(at, old);
