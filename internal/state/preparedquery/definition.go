@@ -3,6 +3,7 @@ package preparedquery
 import (
 	"encoding/json"
 	"fmt"
+	"maps"
 	"strings"
 	"time"
 
@@ -98,6 +99,11 @@ func (d *Definition) validate() error {
 		return invalid("Targets cannot be populated with NearestN or Datacenters")
 	case d.Service.SamenessGroup != "":
 		return invalid("sameness-groups are an enterprise-only feature")
+	}
+	meta := maps.Clone(d.Service.NodeMeta) // a query can select by reserved keys
+	maps.DeleteFunc(meta, func(key, _ string) bool { return strings.HasPrefix(key, api.ReservedMetaPrefix) })
+	if err := api.ValidateServiceMeta("", meta); err != nil {
+		return invalid("%w", err)
 	}
 	if d.DNS.TTL != "" {
 		ttl, err := time.ParseDuration(d.DNS.TTL)

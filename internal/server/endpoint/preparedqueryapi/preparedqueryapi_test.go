@@ -205,6 +205,8 @@ func TestRejectedDefinitions(t *testing.T) {
 		`{"Name":"` + q + `","Service":{"Service":"web"}}`:                                                    "raft apply failed: name '" + q + "' aliases an existing query ID",
 		`{"Name":"x","Token":"<hidden>","Service":{"Service":"web"}}`:                                         "Invalid prepared query: Bad Token '<hidden>', it looks like a query definition with a redacted token was submitted",
 		`{"Name":"x","DNS":{"TTL":"x"},"Service":{"Service":"web"}}`:                                          `Invalid prepared query: Bad DNS TTL 'x': time: invalid duration "x"`,
+		`{"Name":"x","Service":{"Service":"w","NodeMeta":{"a b":"c"}}}`:                                       "Invalid prepared query: Couldn't load metadata pair ('a b', 'c'): Key contains invalid characters",
+		`{"Name":"Q","Template":{"Type":"name_prefix_match"},"Service":{"Service":"w"}}`:                      "name 'Q' aliases an existing query name",
 		`{"Name":"x","Template":{"Type":"bogus"},"Service":{"Service":"w"}}`:                                  "raft apply failed: failed compiling template: Bad Template.Type 'bogus'",
 		`{"Name":"x","Service":{"Service":"web","Failover":{"NearestN":1,"Targets":[{"Datacenter":"dc2"}]}}}`: "Invalid prepared query: Targets cannot be populated with NearestN or Datacenters",
 		`{"Name":"x","Template":{"Type":"name_prefix_match","Regexp":"("},"Service":{"Service":"web"}}`:       "raft apply failed: failed compiling template: Bad Regexp: error parsing regexp: missing closing ): `(`",
