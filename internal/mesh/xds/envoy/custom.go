@@ -43,12 +43,12 @@ func (t *translation) enforceMTLSAndIntentions(l *listener.Listener, standard *l
 				continue
 			}
 			requests = true
-			m.HttpFilters = append(t.buildJWTAndRBACFilters(t.Rules), m.GetHttpFilters()...)
+			m.HttpFilters = append(t.buildJWTAndRBACFilters(t.Rules, t.Peers), m.GetHttpFilters()...)
 			setRequestNormalization(m, t.Rules.Normalization)
 			f.ConfigType = &listener.Filter_TypedConfig{TypedConfig: MustMarshalAny(m)}
 		}
 		if !requests {
-			c.Filters = append([]*listener.Filter{t.networkRBACFilter(t.Rules)}, c.GetFilters()...)
+			c.Filters = append([]*listener.Filter{t.networkRBACFilter(t.Rules, t.Peers)}, c.GetFilters()...)
 		}
 	}
 }

@@ -453,6 +453,7 @@ func (t *translation) addLinkedServiceFilterChain(l *listener.Listener, s *proxy
 	}
 	common := t.commonTLSContext(alpnProtocols(protocol)...)
 	common.TlsCertificates = []*tls.TlsCertificate{{CertificateChain: inlineDataSource(s.Leaf.CertPEM), PrivateKey: inlineDataSource(s.Leaf.KeyPEM)}}
+	t.trustPeerRoots(common, s.Peers)
 	t.applyMeshTLSSettings(common, true)
 	statPrefix := "upstream." + serviceStatName(s.Link.Name, t.Datacenter)
 	chain := &listener.FilterChain{
@@ -466,9 +467,9 @@ func (t *translation) addLinkedServiceFilterChain(l *listener.Listener, s *proxy
 		}
 		routes := catchAllRouteConfig(name, name, action)
 		routes.RequestHeadersToRemove = []string{"x-forwarded-client-cert"} // client certificates must not leave the mesh
-		chain.Filters = []*listener.Filter{t.inboundHTTPFilter(statPrefix, protocol, s.Rules, routes)}
+		chain.Filters = []*listener.Filter{t.inboundHTTPFilter(statPrefix, protocol, s.Rules, s.Peers, routes)}
 	} else {
-		chain.Filters = []*listener.Filter{t.networkRBACFilter(s.Rules), tcpProxyFilter(statPrefix, name)}
+		chain.Filters = []*listener.Filter{t.networkRBACFilter(s.Rules, s.Peers), tcpProxyFilter(statPrefix, name)}
 	}
 	l.FilterChains = append(l.FilterChains, chain)
 }

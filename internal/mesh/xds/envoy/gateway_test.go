@@ -148,6 +148,32 @@ func TestTerminatingGatewayVerifiesTheName(t *testing.T) {
 	}
 }
 
+// TestTerminatingGatewayAppliesPeerIntentions checks that the gateway trusts and authorizes a peer's services exactly
+// if the linked service is exported to that peer.
+func TestTerminatingGatewayAppliesPeerIntentions(t *testing.T) {
+	for _, protocol := range []string{"tcp", "http"} {
+		for _, exported := range []bool{false, true} {
+			gw := snapshot("", 8443, nil, nil)
+			gw.Registration.Kind = api.KindTerminatingGateway
+			gw.Peers = westPeer(!exported) // exports of the gateway's own name are irrelevant
+			allow := intention.Intention{SourceName: "web", SourcePeer: "west", Action: api.IntentionAllow}
+			gw.Gateway = &proxycfg.Gateway{Services: []*proxycfg.GatewayService{{
+				Link:     entry.LinkedService{Name: "api"},
+				Protocol: protocol,
+				Leaf:     gw.Leaf,
+				Rules:    &intention.Rules{Intentions: []intention.Intention{allow}},
+				Peers:    westPeer(exported),
+			}}}
+			got := string(translate(t, gw)[xds.Listeners]["default:0.0.0.0:8443"].Body.GetValue())
+			for _, text := range []string{"<roots of west>", `^spiffe://W\.consul/ns/default/dc/dc1/svc/web$`} {
+				if strings.Contains(got, text) != exported {
+					t.Errorf("%s, exported %t: listener contains %s: %t", protocol, exported, text, !exported)
+				}
+			}
+		}
+	}
+}
+
 // terminatingChains returns the filter chains of a terminating gateway for api by server name, and all resources.
 func terminatingChains(t *testing.T, s *proxycfg.GatewayService) (map[string]map[string]any, xds.Resources) {
 	t.Helper()

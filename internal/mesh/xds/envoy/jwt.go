@@ -19,6 +19,7 @@ import (
 	"google.golang.org/protobuf/types/known/emptypb"
 
 	"github.com/ctl-sh/ctl/internal/api/entry"
+	"github.com/ctl-sh/ctl/internal/mesh/proxycfg"
 	"github.com/ctl-sh/ctl/internal/mesh/xds"
 	"github.com/ctl-sh/ctl/internal/state/intention"
 )
@@ -40,7 +41,7 @@ const (
 
 // buildJWTAndRBACFilters returns the filters that authorize requests. The first verifies JWTs if an intention requires
 // them; it rejects no request, because the required tokens depend on the downstream.
-func (t *translation) buildJWTAndRBACFilters(r *intention.Rules) []*hcm.HttpFilter {
+func (t *translation) buildJWTAndRBACFilters(r *intention.Rules, peers *proxycfg.Peers) []*hcm.HttpFilter {
 	var filters []*hcm.HttpFilter
 	known := *r
 	known.Providers = nil
@@ -72,7 +73,8 @@ func (t *translation) buildJWTAndRBACFilters(r *intention.Rules) []*hcm.HttpFilt
 		config.Rules = []*jwt.RequirementRule{{Match: matchAllRequests(), RequirementType: &jwt.RequirementRule_Requires{Requires: requirement}}}
 		filters = append(filters, HTTPFilter(jwtFilterName, config))
 	}
-	return append(filters, HTTPFilter("envoy.filters.http.rbac", &httprbac.RBAC{Rules: RBACRules(&known, t.Roots.TrustDomain, true, t.exportedToPeers()...)}))
+	rules := RBACRules(&known, t.Roots.TrustDomain, true, t.exportedToPeers(peers)...)
+	return append(filters, HTTPFilter("envoy.filters.http.rbac", &httprbac.RBAC{Rules: rules}))
 }
 
 // buildJWTProvider returns a JWT provider's settings, and the cluster from which Envoy fetches its JWKS, or nil.

@@ -173,7 +173,7 @@ func TestJWTFilter(t *testing.T) {
 			map[string]any{"provider_name": name}, map[string]any{"allow_missing_or_failed": map[string]any{}},
 		}}}
 	}
-	filter := (&Translator{}).newTranslation(s).buildJWTAndRBACFilters(s.Rules)[0]
+	filter := (&Translator{}).newTranslation(s).buildJWTAndRBACFilters(s.Rules, nil)[0]
 	if filter.GetName() != jwtFilterName {
 		t.Fatalf("the first filter is %s, want %s", filter.GetName(), jwtFilterName)
 	}

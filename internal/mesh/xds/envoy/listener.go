@@ -67,12 +67,13 @@ func (t *translation) addPublicListener() {
 		action := routeToCluster(localApp)
 		action.Timeout = durationOrNil(c.getMilliseconds("local_request_timeout_ms", 0))
 		action.IdleTimeout = durationOrNil(c.getMilliseconds("local_idle_timeout_ms", 0))
-		chain.Filters = append(chain.Filters, t.inboundHTTPFilter(publicListener, protocol, rules, catchAllRouteConfig(publicListener, publicListener, action)))
+		routes := catchAllRouteConfig(publicListener, publicListener, action)
+		chain.Filters = append(chain.Filters, t.inboundHTTPFilter(publicListener, protocol, rules, t.Peers, routes))
 	} else {
-		chain.Filters = append(chain.Filters, t.networkRBACFilter(rules), tcpProxyFilter(publicListener, localApp))
+		chain.Filters = append(chain.Filters, t.networkRBACFilter(rules, t.Peers), tcpProxyFilter(publicListener, localApp))
 	}
 	common := t.commonTLSContext(alpnProtocols(t.serviceProtocol())...)
-	t.trustPeerRoots(common)
+	t.trustPeerRoots(common, t.Peers)
 	t.applyMeshTLSSettings(common, true)
 	chain.TransportSocket = transportSocket(MustMarshalAny(&tls.DownstreamTlsContext{CommonTlsContext: common, RequireClientCertificate: wrapperspb.Bool(true)}))
 	if replaced {
@@ -130,9 +131,9 @@ func HTTPFilter(name string, config proto.Message) *hcm.HttpFilter {
 }
 
 // networkRBACFilter returns the filter that enforces intentions on connections.
-func (t *translation) networkRBACFilter(r *intention.Rules) *listener.Filter {
+func (t *translation) networkRBACFilter(r *intention.Rules, peers *proxycfg.Peers) *listener.Filter {
 	return networkFilter("envoy.filters.network.rbac", &netrbac.RBAC{
-		Rules: RBACRules(r, t.Roots.TrustDomain, false, t.exportedToPeers()...), StatPrefix: "connect_authz",
+		Rules: RBACRules(r, t.Roots.TrustDomain, false, t.exportedToPeers(peers)...), StatPrefix: "connect_authz",
 	})
 }
 
@@ -168,7 +169,9 @@ const httpManagerName = "envoy.filters.network.http_connection_manager"
 
 // inboundHTTPFilter returns the filter that receives requests from other services. No other function builds such a
 // filter, so paths are always normalized before intentions match them.
-func (t *translation) inboundHTTPFilter(name, protocol string, r *intention.Rules, routes *route.RouteConfiguration) *listener.Filter {
+func (t *translation) inboundHTTPFilter(
+	name, protocol string, r *intention.Rules, peers *proxycfg.Peers, routes *route.RouteConfiguration,
+) *listener.Filter {
 	for i := range r.Intentions {
 		for _, p := range r.Intentions[i].Permissions {
 			if err := validatePermissionRegexps(p.HTTP); err != nil {
@@ -176,7 +179,7 @@ func (t *translation) inboundHTTPFilter(name, protocol string, r *intention.Rule
 			}
 		}
 	}
-	m := httpConnectionManager(name, protocol, append(t.buildJWTAndRBACFilters(r), clientIdentityMetadataFilter())...)
+	m := httpConnectionManager(name, protocol, append(t.buildJWTAndRBACFilters(r, peers), clientIdentityMetadataFilter())...)
 	m.RouteSpecifier = &hcm.HttpConnectionManager_RouteConfig{RouteConfig: routes}
 	m.ForwardClientCertDetails = hcm.HttpConnectionManager_APPEND_FORWARD
 	m.SetCurrentClientCertDetails = &hcm.HttpConnectionManager_SetCurrentClientCertDetails{

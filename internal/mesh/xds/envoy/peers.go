@@ -10,19 +10,18 @@ import (
 	rbac "github.com/envoyproxy/go-control-plane/envoy/config/rbac/v3"
 	tls "github.com/envoyproxy/go-control-plane/envoy/extensions/transport_sockets/tls/v3"
 
-	"github.com/ctl-sh/ctl/internal/api"
 	"github.com/ctl-sh/ctl/internal/api/entry"
 	"github.com/ctl-sh/ctl/internal/mesh/proxycfg"
 	"github.com/ctl-sh/ctl/internal/pki/spiffe"
 )
 
-// exportedToPeers returns the peers that the proxied service is exported to, sorted by name.
-func (t *translation) exportedToPeers() (all []*proxycfg.Peer) {
-	if t.Peers == nil || t.Registration.Kind != api.KindConnectProxy {
+// exportedToPeers returns those of a service's peers that it is exported to, sorted by name. peers may be nil.
+func (t *translation) exportedToPeers(peers *proxycfg.Peers) (all []*proxycfg.Peer) {
+	if peers == nil {
 		return nil
 	}
-	for _, name := range slices.Sorted(maps.Keys(t.Peers.ByName)) {
-		if p := t.Peers.ByName[name]; p.Exported && !strings.EqualFold(p.Roots.TrustDomain, t.Roots.TrustDomain) {
+	for _, name := range slices.Sorted(maps.Keys(peers.ByName)) {
+		if p := peers.ByName[name]; p.Exported && !strings.EqualFold(p.Roots.TrustDomain, t.Roots.TrustDomain) {
 			all = append(all, p)
 		}
 	}
@@ -30,8 +29,8 @@ func (t *translation) exportedToPeers() (all []*proxycfg.Peer) {
 }
 
 // trustPeerRoots trusts the peers' roots, each only for its own trust domain.
-func (t *translation) trustPeerRoots(c *tls.CommonTlsContext) {
-	peers := t.exportedToPeers()
+func (t *translation) trustPeerRoots(c *tls.CommonTlsContext, servicePeers *proxycfg.Peers) {
+	peers := t.exportedToPeers(servicePeers)
 	if len(peers) == 0 {
 		return
 	}
