@@ -239,9 +239,14 @@ func (k *objectKey) decodeResponse(body []byte) (any, error) {
 		_, err := decodeJSON(body, &rows)
 		return k.toEndpoints(rows), err
 	default: // queries
-		var resp struct{ Nodes []serviceEntry }
+		var resp struct {
+			Nodes      []serviceEntry
+			Datacenter string
+		}
 		_, err := decodeJSON(body, &resp)
-		return k.toEndpoints(resp.Nodes), err
+		e := k.toEndpoints(resp.Nodes)
+		e.Datacenter = resp.Datacenter
+		return e, err
 	}
 }
 

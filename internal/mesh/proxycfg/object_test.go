@@ -105,10 +105,13 @@ func TestPreparedQuery(t *testing.T) {
 		if u.Err != nil || u.Chain != nil || u.Endpoints[""] == nil || u.Endpoints[""].Instances[0].Address != "10.0.0.1" {
 			t.Fatalf("got %+v, want the instances that the query selected", u)
 		}
-		f.set(path, `{"Service":"api","Nodes":`+sidecars("api", "10.0.0.2")+`}`)
+		f.set(path, `{"Service":"api","Datacenter":"dc3","Nodes":`+sidecars("api", "10.0.0.2")+`}`)
 		time.Sleep(10 * time.Second)
 		if got := w.snapshot().Upstreams[0].Endpoints[""].Instances[0].Address; got != "10.0.0.2" {
 			t.Errorf("got the instance %s ten seconds after a change, want 10.0.0.2", got)
+		}
+		if got := w.snapshot().Upstreams[0].Endpoints[""].Datacenter; got != "dc3" {
+			t.Errorf("got datacenter %q after a failover, want dc3", got)
 		}
 	})
 }

@@ -122,6 +122,8 @@ type VirtualAddresses struct {
 // Endpoints are a target's instances, healthy or not: the proxies that accept mesh connections.
 type Endpoints struct {
 	Instances []Endpoint
+	// Datacenter is where a prepared query found the instances, possibly after failing over. It is "" otherwise.
+	Datacenter string
 }
 
 // Endpoint is one instance.

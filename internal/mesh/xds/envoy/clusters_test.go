@@ -129,6 +129,19 @@ func TestPeerUpstreamCertificates(t *testing.T) {
 	}
 }
 
+func TestPreparedQueryFailoverCertificates(t *testing.T) {
+	u := &proxycfg.Upstream{Endpoints: map[string]*proxycfg.Endpoints{"": {
+		Instances:  []proxycfg.Endpoint{{Address: "10.0.0.1", Port: 21000, Service: "api", Passing: true, Weight: 1}},
+		Datacenter: "dc2",
+	}}}
+	u.DestinationType, u.DestinationName, u.LocalBindPort = api.UpstreamTypePreparedQuery, "near", 9191
+	all := translate(t, snapshot("web", 21000, nil, &intention.Rules{}, u))
+	got := string(all[xds.Clusters]["near.default.dc1.query.TD.consul"].Body.GetValue())
+	if !strings.Contains(got, "/dc/dc2/svc/api") || strings.Contains(got, "/dc/dc1/svc/api") {
+		t.Errorf("got cluster %q, want it to require the certificate of api in dc2", got)
+	}
+}
+
 // matchesPrincipal evaluates a principal as Envoy does, for a certificate with the given SANs.
 func matchesPrincipal(t *testing.T, p *rbac.Principal, names []string) bool {
 	t.Helper()

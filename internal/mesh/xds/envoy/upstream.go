@@ -137,7 +137,8 @@ func (t *translation) addPreparedQueryCluster(u *proxycfg.Upstream) {
 		for i := range to.endpoints.Instances {
 			// The query may find instances in any datacenter, and their certificates name theirs.
 			e := &to.endpoints.Instances[i]
-			if id := serviceSPIFFEID(t.Roots, e.Service, cmp.Or(u.Datacenter, t.Datacenter)); !slices.Contains(identities, id) {
+			datacenter := cmp.Or(to.endpoints.Datacenter, u.Datacenter, t.Datacenter)
+			if id := serviceSPIFFEID(t.Roots, e.Service, datacenter); !slices.Contains(identities, id) {
 				identities = append(identities, id)
 			}
 		}
