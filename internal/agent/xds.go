@@ -9,6 +9,7 @@ import (
 	"golang.org/x/time/rate"
 
 	"github.com/ctl-sh/ctl/internal/agent/agentapi"
+	"github.com/ctl-sh/ctl/internal/api"
 	"github.com/ctl-sh/ctl/internal/api/client"
 	"github.com/ctl-sh/ctl/internal/config"
 	"github.com/ctl-sh/ctl/internal/mesh/xds"
@@ -79,6 +80,7 @@ func (a *Agent) xdsComponents(rt *config.Runtime) []lifecycle.Component {
 	server := xds.New(xds.Config{
 		Source: &envoy.Source{
 			API:           client.New(a.apiWithCallerToken()),
+			GatewayToken:  a.terminatingGatewayToken,
 			UpdateLimiter: p.updates,
 			Logger:        log,
 		},
@@ -89,6 +91,15 @@ func (a *Agent) xdsComponents(rt *config.Runtime) []lifecycle.Component {
 		Logger:         log,
 	})
 	return []lifecycle.Component{{Name: "xDS server", Run: server.Run}}
+}
+
+// terminatingGatewayToken returns the token that registered a terminating gateway with this ID and service name, or "".
+func (a *Agent) terminatingGatewayToken(id, service string) string {
+	p := a.services.state.Proxies().Get()[id]
+	if p.Kind != api.KindTerminatingGateway || p.Service != service {
+		return ""
+	}
+	return p.Token
 }
 
 // requireAnyServiceWrite fails unless a token has service:write on some service, which every proxy needs.

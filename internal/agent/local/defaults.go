@@ -114,14 +114,14 @@ func (r *registry) removeFromProxyIndex(id string) {
 func (r *registry) publishProxies() {
 	all := make(map[string]RegisteredProxy, len(r.proxies))
 	for id, i := range r.proxies {
-		all[id] = RegisteredProxy{Kind: i.row.Kind, Token: i.token}
+		all[id] = RegisteredProxy{Kind: i.row.Kind, Service: i.row.Service, Token: i.token}
 	}
 	r.proxyList.Set(all)
 }
 
 // RegisteredProxy is a proxy or gateway of this agent.
 type RegisteredProxy struct {
-	Kind string
+	Kind, Service string
 	// Token is the registration's token.
 	Token string
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/ctl-sh/ctl/internal/api/entry"
 	"github.com/ctl-sh/ctl/internal/state/discochain"
 	"github.com/ctl-sh/ctl/internal/state/intention"
+	"github.com/ctl-sh/ctl/internal/util/failure"
 )
 
 // addGateway adds a gateway's configuration, keeping that of old until everything that determines its listeners has
@@ -194,9 +195,10 @@ func (b *gatewayBuilder) addTerminatingServices(ctx context.Context, e *entry.Te
 			Name: name, CAFile: l.CAFile, CertFile: l.CertFile, KeyFile: l.KeyFile, SNI: l.SNI, DisableAutoHostRewrite: !rewrite,
 		}}
 		var errs [4]error
-		s.Leaf, errs[0] = watchAndGetLatest[Leaf](ctx, b.w, objectKey{kind: kindLeaf, name: name})
-		s.Rules, errs[1] = watchAndGetLatest[intention.Rules](ctx, b.w, objectKey{kind: kindIntentions, name: name})
-		s.Peers, _ = watchAndGetLatest[Peers](ctx, b.w, objectKey{kind: kindPeers, name: name}) // without them, only local services are allowed to connect
+		s.Leaf, errs[0] = watchAsRegistrant[Leaf](ctx, b, kindLeaf, name)
+		s.Rules, errs[1] = watchAsRegistrant[intention.Rules](ctx, b, kindIntentions, name)
+		// Without the peers, only local services are allowed to connect.
+		s.Peers, _ = watchAsRegistrant[Peers](ctx, b, kindPeers, name)
 		s.Endpoints, _ = watchAndGetLatest[Endpoints](ctx, b.w, objectKey{kind: kindInstances, name: name, nonMesh: true})
 		var (
 			chain    *discochain.Chain
@@ -219,6 +221,20 @@ func (b *gatewayBuilder) addTerminatingServices(ctx context.Context, e *entry.Te
 		}
 		b.g.Services = append(b.g.Services, s)
 	}
+}
+
+// watchAsRegistrant returns an object that belongs to a linked service, as described at Config.GatewayToken.
+func watchAsRegistrant[T any](ctx context.Context, b *gatewayBuilder, kind objectKind, service string) (*T, error) {
+	k := objectKey{kind: kind, name: service}
+	if b.w.c.GatewayToken != nil {
+		k.token = b.w.c.GatewayToken(b.w.c.ID, b.s.Registration.Service)
+	}
+	value, err := watchAndGetLatest[T](ctx, b.w, k)
+	if !failure.Is(err, failure.PermissionDenied) {
+		return value, err
+	}
+	k.token = ""
+	return watchAndGetLatest[T](ctx, b.w, k)
 }
 
 func (b *gatewayBuilder) addAPIListeners(ctx context.Context, e *entry.APIGateway) {

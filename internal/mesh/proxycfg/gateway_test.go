@@ -1,6 +1,9 @@
 package proxycfg_test
 
 import (
+	"context"
+	"net/http"
+	"net/url"
 	"slices"
 	"strconv"
 	"strings"
@@ -101,6 +104,41 @@ func TestTerminatingGateway(t *testing.T) {
 			t.Errorf("got %+v with the instances %+v, want the one without a proxy", s, s.Endpoints)
 		}
 	})
+}
+
+// oneTokenAgent denies the certificate of web to all tokens but one.
+type oneTokenAgent struct {
+	*fakeAgent
+	allowed string
+}
+
+// Do implements client.Transport.
+func (a oneTokenAgent) Do(ctx context.Context, method, path string, q url.Values, body []byte) (int, http.Header, []byte, error) {
+	if path == "/v1/agent/connect/ca/leaf/web" && q.Get("token") != a.allowed {
+		return http.StatusForbidden, nil, []byte("Permission denied"), nil
+	}
+	return a.fakeAgent.Do(ctx, method, path, q, body)
+}
+
+func TestTerminatingGatewayTokens(t *testing.T) {
+	for allowed, want := range map[string]int{"registration": 1, "proxy": 1, "other": 0} {
+		withGatewayWatcher(t, api.KindTerminatingGateway, map[string]string{
+			"/v1/config/terminating-gateway/gw": `{"Kind":"terminating-gateway","Name":"gw"}`,
+			"/v1/catalog/gateway-services/gw":   `[{"Service":{"Name":"web"}}]`,
+			"/v1/discovery-chain/web":           chain("web"),
+		}, func(t *testing.T, f *fakeAgent, _ *runningWatcher) {
+			w := startWatcher(t, proxycfg.Config{
+				API:          client.New(oneTokenAgent{f, allowed}),
+				ID:           "web-proxy",
+				Token:        "proxy",
+				GatewayToken: func(string, string) string { return "registration" },
+			})
+			defer w.stop()
+			if got := len(w.state().Snapshot.Gateway.Services); got != want {
+				t.Errorf("certificate readable by token %q: got %d services, want %d", allowed, got, want)
+			}
+		})
+	}
 }
 
 func TestAPIGateway(t *testing.T) {

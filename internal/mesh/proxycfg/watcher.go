@@ -23,6 +23,10 @@ type Config struct {
 	// API sends requests to the agent at which the proxy is registered.
 	API   *client.Client
 	Token string
+	// GatewayToken, if not nil, returns the token that registered a terminating gateway, or "". The certificates and
+	// intentions of the gateway's linked services are read with that token where it permits, and otherwise with Token.
+	// Token still needs service:write on the gateway.
+	GatewayToken func(id, service string) string
 	// ID is the proxy's service ID.
 	ID string
 	// Registration is used for a proxy that is not registered at the agent. It must not be modified.
@@ -202,7 +206,7 @@ func (w *Watcher) logErrorTransition(old, next State) {
 // watchAndGetLatest returns an object's latest value and the last read error, starting a watch if necessary. The value
 // is nil while it is unknown.
 func watchAndGetLatest[T any](ctx context.Context, w *Watcher, k objectKey) (value *T, err error) {
-	k.api, k.token = w.c.API, w.c.Token
+	k.api, k.token = w.c.API, cmp.Or(k.token, w.c.Token)
 	o := w.objects[k]
 	if o == nil {
 		o = &object{sharedWatch: w.c.Cache.acquireWatch(ctx, k, w)}

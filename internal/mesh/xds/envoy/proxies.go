@@ -23,6 +23,8 @@ import (
 type Source struct {
 	// API sends requests to the agent.
 	API *client.Client
+	// GatewayToken is passed on as proxycfg.Config.GatewayToken.
+	GatewayToken func(id, service string) string
 	// UpdateLimiter limits how often resources are generated, across all proxies. nil means no limit.
 	UpdateLimiter *rate.Limiter
 	Logger        *slog.Logger
@@ -36,7 +38,14 @@ const tokenCheckInterval = 10 * time.Second
 // WatchResources implements xds.Source. The client's node ID is the proxy's service ID. The client waits while the
 // proxy is not registered.
 func (p *Source) WatchResources(ctx context.Context, c *xds.Client, out *watchable.Value[xds.Resources]) error {
-	w := proxycfg.New(proxycfg.Config{API: p.API, Token: c.Token, ID: c.Node.GetId(), Cache: &p.cache, Logger: p.Logger})
+	w := proxycfg.New(proxycfg.Config{
+		API:          p.API,
+		Token:        c.Token,
+		GatewayToken: p.GatewayToken,
+		ID:           c.Node.GetId(),
+		Cache:        &p.cache,
+		Logger:       p.Logger,
+	})
 	group, ctx := errgroup.WithContext(ctx)
 	group.Go(func() error { return w.Run(ctx) })
 	group.Go(func() error {
