@@ -24,23 +24,24 @@ import (
 type objectKind uint8
 
 const (
-	kindRegistration     objectKind = iota // *registrationResponse
-	kindAgent                              // *agentSelfResponse
-	kindRoots                              // *Roots
-	kindLeaf                               // *Leaf
-	kindIntentions                         // *intention.Rules
-	kindVirtualAddresses                   // *VirtualAddresses
-	kindConfigEntry                        // *optionalEntry
-	kindGatewayServices                    // *gatewayServices
-	kindChain                              // *discochain.Chain
-	kindInstances                          // *Endpoints
-	kindPreparedQuery                      // *Endpoints
-	kindMeshGateways                       // *Endpoints, the mesh gateways of a datacenter
-	kindDatacenters                        // *sortedNames
-	kindServices                           // *sortedNames
-	kindResolvers                          // *[]entry.ServiceResolver
-	kindPeers                              // *Peers
-	kindPeeringServers                     // *serverAddresses
+	kindRegistration        objectKind = iota // *registrationResponse
+	kindAgent                                 // *agentSelfResponse
+	kindRoots                                 // *Roots
+	kindLeaf                                  // *Leaf
+	kindIntentions                            // *intention.Rules
+	kindVirtualAddresses                      // *VirtualAddresses
+	kindConfigEntry                           // *optionalEntry
+	kindGatewayServices                       // *gatewayServices
+	kindChain                                 // *discochain.Chain
+	kindInstances                             // *Endpoints
+	kindPreparedQuery                         // *Endpoints
+	kindMeshGateways                          // *Endpoints, the mesh gateways of a datacenter
+	kindDatacenters                           // *sortedNames
+	kindServices                              // *sortedNames
+	kindResolvers                             // *[]entry.ServiceResolver
+	kindPeers                                 // *Peers
+	kindPeeringServers                        // *serverAddresses
+	kindCatalogRegistration                   // *registrationResponse
 )
 
 // objectKey identifies an object, as a token sees it.
@@ -50,6 +51,8 @@ type objectKey struct {
 	kind       objectKind
 	datacenter string
 	name       string
+	// node is for registrations in the catalog.
+	node string
 	// overrides are for chains.
 	overrides discochain.Overrides
 	// peer, filter and onlyPassing are for instances. nonMesh selects those that do not use the mesh.
@@ -99,6 +102,9 @@ func (k *objectKey) requestPathAndOptions() (path string, o client.Options) {
 	case kindRegistration:
 		path = "/v1/agent/service/" + name
 		set("exposed-checks", "true")
+	case kindCatalogRegistration:
+		path = "/v1/catalog/node-services/" + url.PathEscape(k.node)
+		set("merge-central-config", "true")
 	case kindAgent:
 		path = "/v1/agent/self"
 	case kindRoots:
@@ -192,6 +198,8 @@ func (k *objectKey) decodeResponse(body []byte) (any, error) {
 	switch k.kind {
 	case kindRegistration:
 		return decodeJSON(body, &registrationResponse{})
+	case kindCatalogRegistration:
+		return decodeCatalogRegistration(body, k.name)
 	case kindPeeringServers:
 		return decodeJSON(body, &serverAddresses{})
 	case kindAgent:

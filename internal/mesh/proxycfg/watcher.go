@@ -29,6 +29,8 @@ type Config struct {
 	GatewayToken func(id, service string) string
 	// ID is the proxy's service ID.
 	ID string
+	// Node, if set, is the catalog node on which the proxy is registered, instead of at the agent.
+	Node string
 	// Registration is used for a proxy that is not registered at the agent. It must not be modified.
 	Registration *Registration
 	// L4Only omits all L7 configuration, for a proxy that does not parse HTTP: chains have no routers or splitters.

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"log/slog"
 	"net/url"
+	"strings"
 	"time"
 
 	"golang.org/x/sync/errgroup"
@@ -23,6 +24,8 @@ import (
 type Source struct {
 	// API sends requests to the agent.
 	API *client.Client
+	// Node is the name of the agent's node.
+	Node string
 	// GatewayToken is passed on as proxycfg.Config.GatewayToken.
 	GatewayToken func(id, service string) string
 	// UpdateLimiter limits how often resources are generated, across all proxies. nil means no limit.
@@ -36,16 +39,21 @@ type Source struct {
 const tokenCheckInterval = 10 * time.Second
 
 // WatchResources implements xds.Source. The client's node ID is the proxy's service ID. The client waits while the
-// proxy is not registered.
+// proxy is not registered. If its metadata has another node's node_name, the proxy is looked up in the catalog.
 func (p *Source) WatchResources(ctx context.Context, c *xds.Client, out *watchable.Value[xds.Resources]) error {
-	w := proxycfg.New(proxycfg.Config{
+	config := proxycfg.Config{
 		API:          p.API,
 		Token:        c.Token,
 		GatewayToken: p.GatewayToken,
 		ID:           c.Node.GetId(),
 		Cache:        &p.cache,
 		Logger:       p.Logger,
-	})
+	}
+	node := c.Node.GetMetadata().GetFields()["node_name"].GetStringValue()
+	if node != "" && !strings.EqualFold(node, p.Node) {
+		config.Node, config.GatewayToken = node, nil // the agent's tokens belong to its own registrations
+	}
+	w := proxycfg.New(config)
 	group, ctx := errgroup.WithContext(ctx)
 	group.Go(func() error { return w.Run(ctx) })
 	group.Go(func() error {

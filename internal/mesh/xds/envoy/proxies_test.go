@@ -24,6 +24,7 @@ import (
 	core "github.com/envoyproxy/go-control-plane/envoy/config/core/v3"
 	"go.uber.org/goleak"
 	"golang.org/x/time/rate"
+	"google.golang.org/protobuf/types/known/structpb"
 
 	"github.com/ctl-sh/ctl/internal/api/client"
 	"github.com/ctl-sh/ctl/internal/mesh/xds"
@@ -147,6 +148,36 @@ func TestProxyThatIsRegisteredLater(t *testing.T) {
 		cancel()
 		synctest.Wait()
 	})
+}
+
+// TestProxyOnNamedNode registers the same ID at the agent and on another node, with different ports.
+func TestProxyOnNamedNode(t *testing.T) {
+	for node, want := range map[string]string{
+		"n1": "[public_listener:0.0.0.0:21000]",
+		"n2": "[public_listener:0.0.0.0:22000]",
+		"n3": "[]",
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			ctx, cancel := context.WithCancel(t.Context())
+			defer synctest.Wait()
+			defer cancel()
+			agent := newFakeAgent(t)
+			agent.bodies[registrationPath] = registration
+			agent.bodies["/v1/catalog/node-services/n2"] = `{"Node":{"Datacenter":"dc1"},"Services":[{"ID":"web"},` +
+				strings.Replace(registration, "21000", "22000", 1) + `]}`
+			agent.bodies["/v1/catalog/node-services/n3"] = `{"Node":null,"Services":null}`
+			metadata := &structpb.Struct{Fields: map[string]*structpb.Value{"node_name": structpb.NewStringValue(node)}}
+			p := &Source{API: client.New(agent), Node: "n1", Logger: slog.New(slog.DiscardHandler)}
+			var resources watchable.Value[xds.Resources]
+			go func() {
+				_ = p.WatchResources(ctx, &xds.Client{Node: &core.Node{Id: "web-proxy", Metadata: metadata}}, &resources)
+			}()
+			time.Sleep(5 * time.Second)
+			if got := fmt.Sprint(slices.Sorted(maps.Keys(resources.Get()[xds.Listeners]))); got != want {
+				t.Errorf("node %s: got listeners %s, want %s", node, got, want)
+			}
+		})
+	}
 }
 
 // TestUpdatesAreLimited changes a proxy faster than the rate limit: it receives the latest resources at the next
