@@ -3,9 +3,10 @@ package connect
 import (
 	"encoding/json"
 	"fmt"
+	"maps"
 	"slices"
+	"strconv"
 	"strings"
-	"time"
 
 	"github.com/ctl-sh/ctl/internal/cli"
 )
@@ -14,6 +15,10 @@ import (
 // else.
 type bootstrapConfig struct {
 	id, service, datacenter string
+	// cluster is the name of the cluster that Envoy itself belongs to.
+	cluster string
+	// nodeName is "" for a proxy that is registered at the agent.
+	nodeName string
 	// token is a secret.
 	token string
 	// agentSocket, if set, replaces agentHost and agentPort. caPEM is "" without TLS.
@@ -27,11 +32,13 @@ type bootstrapConfig struct {
 	// clientCert and clientKey are the files that Envoy presents to the agent, or "".
 	clientCert, clientKey string
 	// readyAddr is the address of the readiness endpoint, or "".
-	readyAddr string
-	lookupEnv func(name string) (string, bool)
-	adminHost string
-	adminPort int
-	adminLog  string
+	readyAddr          string
+	lookupEnv          func(name string) (string, bool)
+	adminHost          string
+	adminPort          int
+	adminLog           string
+	prometheus         prometheusOptions
+	omitDeprecatedTags bool
 	// settings is the registration's proxy config. Only keys that start with envoy_ are used.
 	settings map[string]any
 }
@@ -40,8 +47,9 @@ type jsonObject = map[string]any
 
 // Envoy cluster names.
 const (
-	agentCluster = "local_agent"
-	adminCluster = "self_admin"
+	agentCluster      = "local_agent"
+	adminCluster      = "self_admin"
+	prometheusCluster = "prometheus_backend"
 )
 
 // Proxy config keys whose values are JSON fragments of the bootstrap configuration.
@@ -55,8 +63,25 @@ const (
 	bootstrapTemplateKey = "envoy_bootstrap_json_tpl"
 )
 
-// validate returns an error if a proxy setting is invalid or unsupported.
+// Other proxy config keys.
+const (
+	prometheusAddrKey     = "envoy_prometheus_bind_addr"
+	statsAddrKey          = "envoy_stats_bind_addr"
+	flushIntervalKey      = "envoy_stats_flush_interval"
+	statsTagsKey          = "envoy_stats_tags"
+	telemetryCollectorKey = "envoy_telemetry_collector_bind_socket_dir"
+)
+
+// validate returns an error if a proxy setting is invalid.
 func (b *bootstrapConfig) validate() error {
+	for _, name := range []string{
+		extraClustersKey, extraListenersKey, extraSinksKey, statsConfigKey, tracingKey, bootstrapTemplateKey,
+		prometheusAddrKey, statsAddrKey, flushIntervalKey, statsdURLKey, dogstatsdURLKey,
+	} {
+		if _, ok := scalarToString(lookupSetting(b.settings, name)); !ok {
+			return cli.Failf("%s for proxy %s must be a string", name, b.id)
+		}
+	}
 	for _, name := range []string{extraClustersKey, extraListenersKey} {
 		if _, err := b.jsonListSetting(name); err != nil {
 			return err
@@ -67,18 +92,15 @@ func (b *bootstrapConfig) validate() error {
 			return err
 		}
 	}
-	for _, name := range []string{"envoy_prometheus_bind_addr", "envoy_stats_bind_addr"} {
+	for _, name := range []string{prometheusAddrKey, statsAddrKey} {
 		if addr := b.stringSetting(name); addr != "" {
-			if _, _, err := resolveToIPAndPort(addr); err != nil {
+			if _, _, err := parseListenAddress(addr); err != nil {
 				return cli.Failf("%s for proxy %s: %w", name, b.id, err)
 			}
 		}
 	}
-	// Templates insert the value verbatim, so arbitrary text would be an escape hatch without mesh:write.
-	if text := b.stringSetting("envoy_stats_flush_interval"); text != "" {
-		if _, err := time.ParseDuration(text); err != nil {
-			return cli.Failf("envoy_stats_flush_interval for proxy %s: %w", b.id, err)
-		}
+	if _, err := b.customStatsTags(); err != nil {
+		return err
 	}
 	_, err := b.buildStatsSinks()
 	return err
@@ -95,10 +117,7 @@ const (
 const hostIPPlaceholder = "${HOST_IP}"
 
 func (b *bootstrapConfig) buildStatsSinks() ([]any, error) {
-	all, err := b.jsonListSetting(extraSinksKey)
-	if err != nil {
-		return nil, err
-	}
+	var all []any
 	for _, s := range []struct{ setting, name, message string }{
 		{statsdURLKey, "envoy.stat_sinks.statsd", "StatsdSink"}, {dogstatsdURLKey, "envoy.stat_sinks.dog_statsd", "DogStatsdSink"},
 	} {
@@ -108,17 +127,12 @@ func (b *bootstrapConfig) buildStatsSinks() ([]any, error) {
 				return nil, cli.Failf("%s for proxy %s: environment variable %s is not set", s.setting, b.id, name)
 			}
 		}
-		if strings.Contains(url, hostIPPlaceholder) {
-			host, ok := b.lookupEnv("HOST_IP")
-			if !ok {
-				return nil, cli.Failf("%s for proxy %s: environment variable HOST_IP is not set", s.setting, b.id)
-			}
-			url = strings.ReplaceAll(url, hostIPPlaceholder, host)
-		}
+		host, _ := b.lookupEnv("HOST_IP")
+		url = strings.ReplaceAll(url, hostIPPlaceholder, host)
 		if url == "" {
 			continue
 		}
-		address, err := parseStatsSinkURL(url, s.setting == dogstatsdURLKey)
+		address, err := parseStatsSinkURL(url)
 		if err != nil {
 			return nil, cli.Failf("%s for proxy %s: %w", s.setting, b.id, err)
 		}
@@ -126,28 +140,56 @@ func (b *bootstrapConfig) buildStatsSinks() ([]any, error) {
 			"@type": "type.googleapis.com/envoy.config.metrics.v3." + s.message, "address": address,
 		}})
 	}
-	return all, nil
+	extra, err := b.jsonListSetting(extraSinksKey)
+	return append(all, extra...), err
 }
 
-// parseStatsSinkURL converts a URL such as udp://127.0.0.1:8125 or, with allowUnixSocket, unix:///run/statsd to an
-// Envoy address.
-func parseStatsSinkURL(url string, allowUnixSocket bool) (jsonObject, error) {
-	if path, ok := strings.CutPrefix(url, "unix://"); ok && allowUnixSocket {
+// parseStatsSinkURL converts a URL such as udp://127.0.0.1:8125 or unix:///run/statsd to an Envoy address.
+func parseStatsSinkURL(url string) (jsonObject, error) {
+	if path, ok := strings.CutPrefix(url, "unix://"); ok {
 		return jsonObject{"pipe": jsonObject{"path": path}}, nil
 	}
 	scheme, addr := splitSchemeAndHost(url)
-	if scheme != "udp" {
+	if scheme != "udp" || strings.Contains(addr, "{") {
 		return nil, fmt.Errorf("invalid URL %q; expected a URL such as udp://127.0.0.1:8125", url)
 	}
-	host, port, err := resolveToIPAndPort(addr)
-	if err != nil {
-		return nil, err
+	host, port, err := parseListenAddress(addr)
+	return envoySocketAddress(host, port), err
+}
+
+// lookupSetting returns the value of a proxy config key, or nil. Keys are case-insensitive; an exact match wins.
+func lookupSetting(settings map[string]any, name string) any {
+	if value, ok := settings[name]; ok {
+		return value
 	}
-	return jsonObject{"socket_address": jsonObject{"address": host, "port_value": port, "protocol": "UDP"}}, nil
+	for _, key := range slices.Sorted(maps.Keys(settings)) {
+		if strings.EqualFold(key, name) {
+			return settings[key]
+		}
+	}
+	return nil
+}
+
+// scalarToString converts a JSON string, number, boolean or null to text. ok is false for other values.
+func scalarToString(value any) (text string, ok bool) {
+	switch v := value.(type) {
+	case nil:
+		return "", true
+	case float64:
+		return strconv.FormatFloat(v, 'f', -1, 64), true
+	case bool:
+		if v {
+			return "1", true
+		}
+		return "0", true
+	case string:
+		return v, true
+	}
+	return "", false
 }
 
 func (b *bootstrapConfig) stringSetting(name string) string {
-	text, _ := b.settings[name].(string)
+	text, _ := scalarToString(lookupSetting(b.settings, name))
 	return text
 }
 
@@ -184,26 +226,17 @@ func (b *bootstrapConfig) buildEnvoyConfig() jsonObject {
 	clusters, _ := b.jsonListSetting(extraClustersKey)
 	listeners, _ := b.jsonListSetting(extraListenersKey)
 	sinks, _ := b.buildStatsSinks()
-	clusters = slices.Concat([]any{b.buildAgentXDSCluster()}, clusters)
-	numExtraListeners := len(listeners)
-	if addr := b.stringSetting("envoy_prometheus_bind_addr"); addr != "" {
-		listeners = append(listeners, newAdminPathListener("envoy_prometheus_metrics_listener", "envoy_prometheus_metrics", addr, "/metrics", "/stats/prometheus"))
-	}
-	if addr := b.stringSetting("envoy_stats_bind_addr"); addr != "" {
-		listeners = append(listeners, newAdminPathListener("envoy_stats_metrics_listener", "envoy_stats_metrics", addr, "/stats", "/stats"))
-	}
-	if b.readyAddr != "" {
-		listeners = append(listeners, newAdminPathListener("envoy_ready_listener", "envoy_ready", b.readyAddr, "/ready", "/ready"))
-	}
-	if len(listeners) > numExtraListeners { // some listener forwards to Envoy's admin interface
-		clusters = append(clusters, newStaticEnvoyCluster(adminCluster, "5s", envoySocketAddress(b.adminHost, b.adminPort)))
+	ownListeners, ownClusters := b.buildAdminListeners()
+	clusters = slices.Concat([]any{b.buildAgentXDSCluster()}, clusters, ownClusters)
+	listeners = append(listeners, ownListeners...)
+	metadata := jsonObject{"namespace": "default", "partition": "default"}
+	if b.nodeName != "" {
+		metadata["node_name"] = b.nodeName
 	}
 	source := jsonObject{"ads": jsonObject{}, "initial_fetch_timeout": "0s", "resource_api_version": "V3"}
 	c := jsonObject{
 		"admin": jsonObject{"access_log_path": b.adminLog, "address": envoySocketAddress(b.adminHost, b.adminPort)},
-		"node": jsonObject{
-			"cluster": b.service, "id": b.id, "metadata": jsonObject{"namespace": "default", "partition": "default"},
-		},
+		"node":  jsonObject{"cluster": b.cluster, "id": b.id, "metadata": metadata},
 		"layered_runtime": jsonObject{"layers": []any{jsonObject{
 			"name": "base", "static_layer": jsonObject{"re2.max_program_size.error_level": 1048576},
 		}}},
@@ -223,10 +256,13 @@ func (b *bootstrapConfig) buildEnvoyConfig() jsonObject {
 	if len(listeners) > 0 {
 		c["static_resources"].(jsonObject)["listeners"] = listeners
 	}
+	if len(ownListeners) > 0 && b.prometheus.usesTLS() {
+		c["static_resources"].(jsonObject)["secrets"] = b.prometheus.buildSecrets()
+	}
 	if len(sinks) > 0 {
 		c["stats_sinks"] = sinks
 	}
-	if interval := b.stringSetting("envoy_stats_flush_interval"); interval != "" {
+	if interval := b.stringSetting(flushIntervalKey); interval != "" {
 		c["stats_flush_interval"] = interval
 	}
 	if t, _ := b.jsonObjectSetting(tracingKey); t != nil {
@@ -286,68 +322,64 @@ func (b *bootstrapConfig) buildAgentXDSCluster() jsonObject {
 	return c
 }
 
-// newAdminPathListener returns a listener that exposes exactly one path of Envoy's admin interface to other hosts.
-func newAdminPathListener(name, statPrefix, addr, path, adminPath string) jsonObject {
-	host, port, _ := resolveToIPAndPort(addr) // already validated
-	return jsonObject{
-		"name": name, "address": envoySocketAddress(host, port),
-		"filter_chains": []any{jsonObject{"filters": []any{jsonObject{
-			"name": "envoy.filters.network.http_connection_manager",
-			"typed_config": jsonObject{
-				"@type":       "type.googleapis.com/envoy.extensions.filters.network.http_connection_manager.v3.HttpConnectionManager",
-				"stat_prefix": statPrefix, "codec_type": "HTTP1",
-				"route_config": jsonObject{"name": "self_admin_route", "virtual_hosts": []any{jsonObject{
-					"name": adminCluster, "domains": []any{"*"},
-					"routes": []any{
-						jsonObject{"match": jsonObject{"path": path}, "route": jsonObject{"cluster": adminCluster, "prefix_rewrite": adminPath}},
-						jsonObject{"match": jsonObject{"prefix": "/"}, "direct_response": jsonObject{"status": 404}},
-					},
-				}}},
-				"http_filters": []any{jsonObject{
-					"name":         "envoy.filters.http.router",
-					"typed_config": jsonObject{"@type": "type.googleapis.com/envoy.extensions.filters.http.router.v3.Router"},
-				}},
-			},
-		}}}},
-	}
+// adminRoute exposes part of Envoy's admin interface, or of another cluster, on a listener of its own.
+type adminRoute struct {
+	// name is the listener's stat prefix.
+	name, addr string
+	// match selects the requests, which are sent to cluster with the matched path replaced by rewrite.
+	match            jsonObject
+	cluster, rewrite string
 }
 
-// buildStatsConfig returns the rules by which Envoy extracts tags from stat names. Those contain cluster names of the
-// form [HASH~][SUBSET.]SERVICE.NAMESPACE.DATACENTER.internal.TRUST-DOMAIN.
-func (b *bootstrapConfig) buildStatsConfig() jsonObject {
-	if c, _ := b.jsonObjectSetting(statsConfigKey); c != nil {
-		return c
+// buildAdminListeners returns the listeners for metrics and readiness, and the clusters that they forward to.
+func (b *bootstrapConfig) buildAdminListeners() (listeners, clusters []any) {
+	metricsCluster := adminCluster
+	addresses := map[string]jsonObject{adminCluster: envoySocketAddress(b.adminHost, b.adminPort)}
+	if port := b.prometheus.backendPort; port != "" {
+		number, _ := strconv.Atoi(port) // already validated
+		metricsCluster, addresses[prometheusCluster] = prometheusCluster, envoySocketAddress("127.0.0.1", number)
 	}
-	var tags []any
-	// The second capture group is the tag's value. The first is removed from the stat name.
-	const label = `[^.]+`
-	target := func(capture int) string {
-		parts := []string{`[^.~]+`, label, label, label, label, `[^.]+\.consul`}
-		parts[capture] = "(" + parts[capture] + ")"
-		return fmt.Sprintf(`^cluster\.((?:failover-target~\d+~)?(?:%s~)?(?:%s\.)?%s\.%s\.%s\.internal\.%s\.)`, parts[0], parts[1], parts[2], parts[3], parts[4], parts[5])
-	}
-	for i, name := range []string{"custom_hash", "service_subset", "service", "namespace", "datacenter", "trust_domain"} {
-		tags = append(tags, jsonObject{"tag_name": "consul.destination." + name, "regex": target(i)})
-	}
-	for i, name := range []string{"service", "namespace", "partition", "datacenter"} {
-		parts := []string{label, label, label, label}
-		parts[i] = "(" + label + ")"
-		tags = append(tags, jsonObject{"tag_name": "consul.upstream." + name, "regex": `^(?:tcp|http)\.(upstream\.` + strings.Join(parts, `\.`) + `\.)`})
-	}
-	for name, value := range map[string]string{
-		"local_cluster": b.service, "consul.source.service": b.service, "consul.source.namespace": "default",
-		"consul.source.partition": "default", "consul.source.datacenter": b.datacenter,
+	metricsPath := jsonObject{"path": b.prometheus.scrapePath}
+	for _, r := range []adminRoute{
+		{"envoy_prometheus_metrics", b.stringSetting(prometheusAddrKey), metricsPath, metricsCluster, "/stats/prometheus"},
+		{"envoy_metrics", b.stringSetting(statsAddrKey), jsonObject{"prefix": "/stats"}, adminCluster, "/stats"},
+		{"envoy_ready", b.readyAddr, jsonObject{"path": "/ready"}, adminCluster, "/ready"},
 	} {
-		tags = append(tags, jsonObject{"tag_name": name, "fixed_value": value})
-	}
-	customTags, _ := b.settings["envoy_stats_tags"].([]any)
-	for _, one := range customTags {
-		if name, value, ok := strings.Cut(fmt.Sprint(one), "="); ok {
-			tags = append(tags, jsonObject{"tag_name": name, "fixed_value": value})
+		if r.addr == "" {
+			continue
+		}
+		listeners = append(listeners, b.buildAdminListener(r))
+		if address, ok := addresses[r.cluster]; ok {
+			clusters = append(clusters, newStaticEnvoyCluster(r.cluster, "5s", address))
+			delete(addresses, r.cluster)
 		}
 	}
-	slices.SortStableFunc(tags, func(x, y any) int {
-		return strings.Compare(x.(jsonObject)["tag_name"].(string), y.(jsonObject)["tag_name"].(string))
-	})
-	return jsonObject{"use_all_default_tags": true, "stats_tags": tags}
+	return listeners, clusters
+}
+
+// buildAdminListener returns a listener that responds to all requests outside the route with 404.
+func (b *bootstrapConfig) buildAdminListener(r adminRoute) jsonObject {
+	chain := jsonObject{"filters": []any{jsonObject{
+		"name": "envoy.filters.network.http_connection_manager",
+		"typed_config": jsonObject{
+			"@type":       "type.googleapis.com/envoy.extensions.filters.network.http_connection_manager.v3.HttpConnectionManager",
+			"stat_prefix": r.name, "codec_type": "HTTP1",
+			"route_config": jsonObject{"name": "self_admin_route", "virtual_hosts": []any{jsonObject{
+				"name": adminCluster, "domains": []any{"*"},
+				"routes": []any{
+					jsonObject{"match": r.match, "route": jsonObject{"cluster": r.cluster, "prefix_rewrite": r.rewrite}},
+					jsonObject{"match": jsonObject{"prefix": "/"}, "direct_response": jsonObject{"status": 404}},
+				},
+			}}},
+			"http_filters": []any{jsonObject{
+				"name":         "envoy.filters.http.router",
+				"typed_config": jsonObject{"@type": "type.googleapis.com/envoy.extensions.filters.http.router.v3.Router"},
+			}},
+		},
+	}}}
+	if b.prometheus.usesTLS() {
+		chain["transport_socket"] = prometheusTransportSocket()
+	}
+	host, port, _ := parseListenAddress(r.addr) // already validated
+	return jsonObject{"name": r.name + "_listener", "address": envoySocketAddress(host, port), "filter_chains": []any{chain}}
 }

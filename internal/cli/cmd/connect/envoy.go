@@ -1,11 +1,13 @@
 package connect
 
 import (
-	"encoding/pem"
+	"cmp"
 	"errors"
 	"fmt"
+	"log/slog"
 	"net"
 	"net/http"
+	"net/netip"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -26,7 +28,9 @@ type envoyOptions struct {
 	conn *cli.Conn
 
 	sidecarFor, proxyID string
+	nodeName            string
 	gateway             gatewayOptions
+	meshGateway         bool
 	bootstrap           bool
 	binary              string
 	adminBind           string
@@ -35,6 +39,10 @@ type envoyOptions struct {
 	grpcCA, grpcCADir   string
 	readyHost           string
 	readyPort           int
+	prometheus          prometheusOptions
+	noCentralConfig     bool
+	omitDeprecatedTags  bool
+	debug               bool
 }
 
 // Environment variables that provide flag defaults.
@@ -60,8 +68,8 @@ With -gateway -register, the gateway is first registered with the agent. The
 gateway stays registered after Envoy exits, unless you set
 -deregister-after-critical.
 
-Ingress and API gateways listen on the ports in their config entry. They use
--address only for readiness checks.`,
+Ingress and API gateways listen on the ports in their config entry. An ingress
+gateway serves its readiness endpoint on -address.`,
 		Example: `ctl connect envoy -sidecar-for web
 ctl connect envoy -sidecar-for web -- --log-level debug
 ctl connect envoy -gateway=mesh -register -address 10.0.0.7:8443
@@ -71,7 +79,9 @@ ctl connect envoy -sidecar-for web -bootstrap > web.json && envoy -c web.json`,
 	flags := cmd.Flags()
 	flags.StringVar(&o.sidecarFor, "sidecar-for", "", "run the sidecar proxy for the service with this `ID`; default $"+sidecarForEnv)
 	flags.StringVar(&o.proxyID, "proxy-id", "", "run the registered proxy with this `ID`; default $"+proxyIDEnv)
+	flags.StringVar(&o.nodeName, "node-name", "", "with -proxy-id: look up the proxy on this catalog `NODE` instead of at the agent")
 	o.gateway.addFlags(cmd)
+	flags.BoolVar(&o.meshGateway, "mesh-gateway", false, "deprecated; use -gateway=mesh")
 	flags.BoolVar(&o.gateway.register, "register", false, "with -gateway: register the gateway with the agent")
 	flags.StringVar(&o.gateway.service, "service", "", "with -gateway -register: service `NAME` of the gateway; default "+
 		"mesh-gateway, ingress-gateway and so on")
@@ -79,15 +89,23 @@ ctl connect envoy -sidecar-for web -bootstrap > web.json && envoy -c web.json`,
 	flags.StringVar(&o.binary, "envoy-binary", "", "`PATH` to the Envoy binary; by default, envoy is looked up in $PATH")
 	flags.StringVar(&o.adminBind, "admin-bind", "localhost:19000", "`ADDRESS:PORT` for the Envoy admin interface")
 	flags.StringVar(&o.adminLog, "admin-access-log-path", os.DevNull, "`FILE` for the access log of the Envoy admin interface")
-	flags.StringVar(&o.grpcAddr, "grpc-addr", "", "`ADDRESS:PORT` or unix:// path of the agent's xDS server; default "+
+	flags.StringVar(&o.grpcAddr, "grpc-addr", "", "`ADDRESS:PORT` or unix:// path of the agent's xDS server; prefix "+
+		"the address with https:// for TLS; default "+
 		"$CONSUL_GRPC_ADDR, then the agent's ports.grpc")
-	flags.StringVar(&o.grpcCA, "grpc-ca-file", "", "CA certificate `FILE` for verifying the xDS server; enables TLS; default "+
+	flags.StringVar(&o.grpcCA, "grpc-ca-file", "", "CA certificate `FILE` for verifying the xDS server; default "+
 		"$CONSUL_GRPC_CACERT")
 	flags.StringVar(&o.grpcCADir, "grpc-ca-path", "", "`DIR` of CA certificates for verifying the xDS server, instead of "+
 		"-grpc-ca-file; default $CONSUL_GRPC_CAPATH")
 	flags.StringVar(&o.readyHost, "envoy-ready-bind-address", "", "`ADDRESS` for the /ready endpoint, which returns 200 once "+
-		"Envoy is configured; default 127.0.0.1 if the port is set")
-	flags.IntVar(&o.readyPort, "envoy-ready-bind-port", 0, "`PORT` for the /ready endpoint; 0 disables it")
+		"Envoy is configured; requires -envoy-ready-bind-port")
+	flags.IntVar(&o.readyPort, "envoy-ready-bind-port", 0, "`PORT` for the /ready endpoint; requires -envoy-ready-bind-address")
+	o.prometheus.addFlags(cmd)
+	flags.BoolVar(&o.noCentralConfig, "no-central-config", false, "ignore the bootstrap settings in the proxy's config")
+	flags.BoolVar(&o.omitDeprecatedTags, "omit-deprecated-tags", false, "omit the older metric tags, such as consul.service, "+
+		"that duplicate consul.destination.*")
+	flags.BoolVar(&o.debug, "enable-config-gen-logging", false, "log the steps of generating the configuration to stderr")
+	flags.String("envoy-version", "", "ignored, because the configuration is the same for every Envoy `VERSION`")
+	flags.Bool("ignore-envoy-compatibility", false, "ignored, because the Envoy version is never checked")
 	_ = cmd.MarkFlagDirname("grpc-ca-path")
 	_ = cmd.MarkFlagFilename("envoy-binary")
 	_ = cmd.MarkFlagFilename("grpc-ca-file")
@@ -103,14 +121,7 @@ func (o *envoyOptions) run(cmd *cobra.Command, args []string) error {
 			*value, _ = o.f.LookupEnv(name)
 		}
 	}
-	switch {
-	case o.gateway.kind != "":
-	case o.gateway.register || o.gateway.service != "":
-		return cli.Usagef(cmd, "-register and -service require -gateway")
-	case o.sidecarFor == "" && o.proxyID == "":
-		return cli.Failf("No proxy ID specified. One of -proxy-id, -sidecar-for, or -gateway is required")
-	}
-	if err := o.gateway.validateFlags(cmd); err != nil {
+	if err := o.validateFlags(cmd); err != nil {
 		return err
 	}
 	client, err := o.conn.Client()
@@ -138,215 +149,259 @@ func (o *envoyOptions) run(cmd *cobra.Command, args []string) error {
 	return execEnvoy(binary, text, args)
 }
 
+// validateFlags returns an error if the flags conflict. It also translates -mesh-gateway to -gateway.
+func (o *envoyOptions) validateFlags(cmd *cobra.Command) error {
+	if o.meshGateway {
+		if o.gateway.kind != "" {
+			return cli.Usagef(cmd, "-mesh-gateway and -gateway are mutually exclusive")
+		}
+		o.gateway.kind = "mesh"
+	}
+	switch {
+	case o.nodeName != "" && o.proxyID == "":
+		return cli.Usagef(cmd, "-node-name requires -proxy-id")
+	case o.nodeName != "" && o.gateway.register:
+		return cli.Usagef(cmd, "-register and -node-name are mutually exclusive")
+	case o.gateway.kind != "":
+	case o.gateway.register:
+		return cli.Usagef(cmd, "-register requires -gateway")
+	case o.sidecarFor == "" && o.proxyID == "":
+		return cli.Failf("No proxy ID specified. One of -proxy-id, -sidecar-for, or -gateway is required")
+	}
+	return cmp.Or(o.gateway.validateFlags(cmd), o.prometheus.validateFlags(cmd))
+}
+
+// warnf prints a warning to stderr.
+func warnf(f *cli.Factory, format string, args ...any) {
+	fmt.Fprintf(f.Streams.Err, "Warning: "+format+"\n", args...)
+}
+
 // registerOrFindProxyID returns the proxy's ID, first registering the gateway if -register is set.
 func (o *envoyOptions) registerOrFindProxyID(cmd *cobra.Command, client *api.Client) (string, error) {
 	g := &o.gateway
 	switch {
 	case g.register:
-		if err := g.checkExposeServersSupport(client); err != nil {
+		if err := g.checkAddressIsLocal(); err != nil {
 			return "", err
 		}
-		r, err := g.buildRegistration(o.proxyID)
-		if err != nil {
-			return "", err
+		g.warnIfServersCannotBeExposed(o.f, client)
+		r := g.buildRegistration(o.proxyID)
+		if r.Kind != api.ServiceKindAPIGateway { // it has no port that is always open
+			r.Check = g.newTCPCheck(r)
 		}
-		r.Check = g.newTCPCheck(r)
 		if err := client.Agent().ServiceRegisterOpts(r, api.ServiceRegisterOpts{}.WithContext(cmd.Context())); err != nil {
 			return "", cli.Failf("Error registering the gateway: %w", err)
 		}
 		return r.ID, nil
 	case o.proxyID != "":
 		return o.proxyID, nil
-	case g.kind != "":
-		return g.findRegisteredID(client)
-	default:
+	case o.sidecarFor != "":
 		return findSidecarID(client, o.sidecarFor)
+	default:
+		return g.findRegisteredID(client)
 	}
 }
 
 // buildBootstrapConfig collects and validates the inputs of the proxy's bootstrap configuration.
 func (o *envoyOptions) buildBootstrapConfig(cmd *cobra.Command, client *api.Client) (*bootstrapConfig, error) {
+	log := slog.New(slog.DiscardHandler)
+	if o.debug {
+		log = slog.New(slog.NewTextHandler(o.f.Streams.Err, &slog.HandlerOptions{Level: slog.LevelDebug}))
+	}
 	id, err := o.registerOrFindProxyID(cmd, client)
 	if err != nil {
 		return nil, err
 	}
-	service, _, err := client.Agent().Service(id, o.conn.QueryOptions(cmd.Context()))
+	log.Debug("reading proxy registration", "proxy", id)
+	service, err := fetchProxy(client, o.nodeName, id, o.conn.QueryOptions(cmd.Context()))
 	if err != nil {
-		return nil, cli.Failf("failed fetch proxy config from local agent: %w", err)
+		return nil, err
 	}
 	b := &bootstrapConfig{
-		id: id, service: service.Service, datacenter: service.Datacenter, token: o.conn.Token(), adminLog: o.adminLog, lookupEnv: o.f.LookupEnv,
+		id:                 id,
+		cluster:            o.envoyClusterName(service),
+		service:            cmp.Or(service.Proxy.DestinationServiceName, service.Service),
+		nodeName:           o.nodeName,
+		datacenter:         service.Datacenter,
+		token:              o.conn.Token(),
+		adminLog:           cmp.Or(o.adminLog, os.DevNull),
+		readyAddr:          o.readinessAddress(),
+		prometheus:         o.prometheus,
+		omitDeprecatedTags: o.omitDeprecatedTags,
+		lookupEnv:          o.f.LookupEnv,
 	}
-	if service.Proxy != nil {
+	if !o.noCentralConfig {
 		b.settings = service.Proxy.Config
 	}
-	switch service.Kind {
-	case api.ServiceKindMeshGateway, api.ServiceKindIngressGateway, api.ServiceKindTerminatingGateway, api.ServiceKindAPIGateway:
-	case api.ServiceKindConnectProxy:
-		b.service = service.Proxy.DestinationServiceName
-	default:
-		return nil, cli.FailKindf(failure.Invalid, "%s is not a sidecar proxy or a gateway", id)
-	}
-	switch {
-	case o.readyPort != 0:
-		b.readyAddr = net.JoinHostPort(o.readyHost, strconv.Itoa(o.readyPort))
-		if _, _, err := resolveToIPAndPort(b.readyAddr); err != nil {
-			return nil, cli.Failf("-envoy-ready-bind-address, -envoy-ready-bind-port: %w", err)
-		}
-	case o.readyHost != "":
-		return nil, cli.Failf("-envoy-ready-bind-address requires -envoy-ready-bind-port")
-	default:
-		if b.readyAddr, err = o.gateway.readinessAddress(); err != nil {
-			return nil, err
-		}
+	if b.stringSetting(telemetryCollectorKey) != "" {
+		warnf(o.f, "%s is not supported and was ignored", telemetryCollectorKey)
 	}
 	if b.adminHost, b.adminPort, err = resolveToIPAndPort(o.adminBind); err != nil {
 		return nil, cli.Failf("-admin-bind: %w", err)
 	}
+	log.Debug("determining xDS address", "flag", o.grpcAddr)
 	if err := o.configureXDSConnection(b, client); err != nil {
 		return nil, err
 	}
+	log.Debug("generating bootstrap configuration", "service", b.service, "xds_tls", b.caPEM != "")
 	return b, b.validate()
 }
 
-// readGRPCCACerts returns the PEM certificates from -grpc-ca-file or -grpc-ca-path.
-func (o *envoyOptions) readGRPCCACerts() (string, error) {
-	files := []string{o.grpcCA}
-	flag := "-grpc-ca-file"
-	if o.grpcCA == "" && o.grpcCADir != "" {
-		flag = "-grpc-ca-path"
-		entries, err := os.ReadDir(o.grpcCADir)
+// envoyClusterName returns the name of the cluster that Envoy itself belongs to, which appears in metrics and traces.
+func (o *envoyOptions) envoyClusterName(proxy *api.AgentService) string {
+	switch g := &o.gateway; {
+	case proxy.Kind == api.ServiceKindConnectProxy:
+		return proxy.Proxy.DestinationServiceName
+	case g.kind == "":
+		return cmp.Or(o.sidecarFor, proxy.ID)
+	case o.proxyID == "":
+		return proxy.Service
+	default:
+		return cmp.Or(g.service, string(gatewayKinds[g.kind]))
+	}
+}
+
+// readinessAddress returns the address of the readiness endpoint, or "". An ingress gateway always has one for its
+// health check, because traffic arrives on other ports.
+func (o *envoyOptions) readinessAddress() string {
+	if o.readyHost != "" && o.readyPort != 0 {
+		return net.JoinHostPort(o.readyHost, strconv.Itoa(o.readyPort))
+	}
+	if o.readyHost != "" || o.readyPort != 0 {
+		warnf(o.f, "-envoy-ready-bind-address and -envoy-ready-bind-port have no effect unless both are set")
+	}
+	if o.gateway.kind == "ingress" {
+		return o.gateway.dialAddress()
+	}
+	return ""
+}
+
+// readCACerts returns the contents of file or, if that is "", of all files in dir. Both may be "".
+func readCACerts(file, dir string) (string, error) {
+	var files []string
+	switch {
+	case file != "":
+		files = []string{file}
+	case dir != "":
+		entries, err := os.ReadDir(dir)
 		if err != nil {
-			return "", cli.Failf("%s: %w", flag, err)
+			return "", err
 		}
-		files = nil
 		for _, e := range entries {
-			if !e.IsDir() {
-				files = append(files, filepath.Join(o.grpcCADir, e.Name()))
+			path := filepath.Join(dir, e.Name())
+			if info, err := os.Stat(path); err == nil && !info.IsDir() {
+				files = append(files, path)
 			}
 		}
 	}
-	all := ""
+	var all []byte
 	for _, name := range files {
-		if name == "" {
-			continue
-		}
 		text, err := os.ReadFile(name)
 		if err != nil {
-			return "", cli.Failf("%s: %w", flag, err)
+			return "", err
 		}
-		if block, _ := pem.Decode(text); block == nil || block.Type != "CERTIFICATE" {
-			return "", cli.Failf("%s: no PEM certificate found in %s", flag, name)
+		if len(all) > 0 && all[len(all)-1] != '\n' {
+			all = append(all, '\n')
 		}
-		all += strings.TrimSpace(string(text)) + "\n"
+		all = append(all, text...)
 	}
-	if all == "" && o.grpcCADir != "" {
-		return "", cli.Failf("%s: %s contains no files", flag, o.grpcCADir)
-	}
-	return all, nil
+	return string(all), nil
 }
 
-// configureXDSConnection sets the agent's xDS address in b, and how Envoy verifies the agent's certificate.
+// configureXDSConnection sets the agent's xDS address in b and, for TLS, how Envoy verifies the agent's certificate.
 func (o *envoyOptions) configureXDSConnection(b *bootstrapConfig, client *api.Client) error {
-	var err error
-	if b.caPEM, err = o.readGRPCCACerts(); err != nil {
-		return err
-	}
-	settings, err := o.conn.Explain()
+	explained, err := o.conn.Explain()
 	if err != nil {
 		return err
 	}
-	httpCAFile := "" // both ports usually have the same CA
-	for _, s := range settings {
-		switch s.Setting {
-		case "ca-file":
-			httpCAFile = s.Value
-		case "tls-server-name":
-			b.agentServerName = s.Value
-		case "client-cert":
-			b.clientCert = s.Value
-		case "client-key":
-			b.clientKey = s.Value
-		}
+	settings := map[string]string{}
+	for _, s := range explained {
+		settings[s.Setting] = s.Value
+	}
+	// The HTTPS and gRPC ports usually have the same CA.
+	caPEM, err := readCACerts(cmp.Or(o.grpcCA, settings["ca-file"]), cmp.Or(o.grpcCADir, settings["ca-path"]))
+	if err != nil {
+		return cli.Failf("Error reading the CA certificates for xDS: %w", err)
 	}
 	address := o.grpcAddr
 	if address == "" {
-		self, err := client.Agent().Self()
-		if statusErr, ok := errors.AsType[api.StatusError](err); ok && statusErr.Code == http.StatusForbidden {
-			return cli.Failf("The token is not allowed to read the agent's ports; specify the gRPC address, such as "+
-				"-grpc-addr 127.0.0.1:8502: %w", err)
-		}
-		if err != nil {
-			return cli.Failf("Error reading the agent's ports: %w", err)
-		}
-		port, encrypted := selectGRPCPort(self["xDS"], b.caPEM != "")
-		if port == 0 {
-			return cli.FailKindf(failure.Unsupported, "the agent's xDS server is disabled; set ports.grpc in the agent "+
-				"configuration (usually to 8502) and restart the agent")
-		}
-		if encrypted && b.caPEM == "" && httpCAFile != "" {
-			text, err := os.ReadFile(httpCAFile)
-			if err != nil {
-				return cli.Failf("-ca-file: %w", err)
-			}
-			b.caPEM = string(text)
-		}
-		if encrypted && b.caPEM == "" {
-			// Without a CA, Envoy would send the token to an unverified agent. This CA also signs service certificates,
-			// so require an agent's SPIFFE ID.
-			roots, _, err := client.Agent().ConnectCARoots(nil)
-			if err != nil {
-				return cli.Failf("Error reading the CA roots from the agent: %w", err)
-			}
-			b.agentSPIFFEPrefix = "spiffe://" + roots.TrustDomain + "/agent/"
-			for _, r := range roots.Roots {
-				b.caPEM += strings.TrimSpace(r.RootCertPEM) + "\n"
-			}
-		}
-		address = net.JoinHostPort(agentHostFromAddress(o.conn.Address()), strconv.Itoa(port))
-	}
-	if rest, ok := strings.CutPrefix(address, "https://"); ok {
-		if address = rest; b.caPEM == "" {
-			return cli.Failf("-grpc-addr: https:// requires -grpc-ca-file")
+		if address, err = o.discoverXDSAddress(client, caPEM != ""); err != nil {
+			return err
 		}
 	}
-	address = strings.TrimPrefix(address, "http://")
+	haveGRPCCA := o.grpcCA != "" || o.grpcCADir != ""
+	address, useTLS := strings.CutPrefix(address, "https://")
 	if path, ok := strings.CutPrefix(address, "unix://"); ok {
-		b.agentSocket = path
+		b.agentSocket, useTLS = path, haveGRPCCA
+	} else if b.agentHost, b.agentPort, err = resolveToIPAndPort(strings.TrimPrefix(address, "http://")); err != nil {
+		return cli.Failf("-grpc-addr: %w", err)
+	}
+	if !useTLS {
+		if haveGRPCCA {
+			warnf(o.f, "Envoy connects to %s without TLS; to use the gRPC CA, set -grpc-addr to an https:// address", address)
+		}
 		return nil
 	}
-	if b.agentHost, b.agentPort, err = resolveToIPAndPort(address); err != nil {
-		return cli.Failf("-grpc-addr: %w", err)
+	b.caPEM, b.agentServerName = caPEM, settings["tls-server-name"]
+	b.clientCert, b.clientKey = settings["client-cert"], settings["client-key"]
+	if b.caPEM != "" {
+		return nil
+	}
+	// Without a CA, Envoy would send the token to an unverified agent. The mesh CA also signs service certificates, so
+	// require an agent's SPIFFE ID.
+	roots, _, err := client.Agent().ConnectCARoots(nil)
+	if err != nil {
+		return cli.Failf("Error reading the CA roots from the agent: %w", err)
+	}
+	b.agentSPIFFEPrefix = "spiffe://" + roots.TrustDomain + "/agent/"
+	for _, r := range roots.Roots {
+		b.caPEM += strings.TrimSpace(r.RootCertPEM) + "\n"
+	}
+	if b.caPEM == "" {
+		return cli.FailKindf(failure.Unavailable, "the mesh CA has no root certificate yet; try again, or set -grpc-ca-file")
 	}
 	return nil
 }
 
-// selectGRPCPort picks a port from the agent's xDS info: the plaintext port, unless it is disabled or a CA is
-// configured. It returns 0 if there is none.
-func selectGRPCPort(xds map[string]any, haveCA bool) (port int, encrypted bool) {
-	number := func(m map[string]any, name string) int {
-		n, _ := m[name].(float64)
-		return max(int(n), 0)
+// defaultGRPCPort is assumed if the agent does not report a gRPC port.
+const defaultGRPCPort = "8502"
+
+// discoverXDSAddress returns the agent's xDS address in the form of -grpc-addr. It prefers the plaintext port unless a
+// CA is configured.
+func (o *envoyOptions) discoverXDSAddress(client *api.Client, haveCA bool) (string, error) {
+	host := localAgentHost(o.conn.Address())
+	fallback := net.JoinHostPort(host, defaultGRPCPort)
+	self, err := client.Agent().Self()
+	if statusErr, ok := errors.AsType[api.StatusError](err); ok && statusErr.Code == http.StatusForbidden {
+		warnf(o.f, "assuming xDS address %s; set -grpc-addr, or grant the token agent:read to discover the port", fallback)
+		return fallback, nil
 	}
-	ports, ok := xds["Ports"].(map[string]any)
+	if err != nil {
+		return "", cli.Failf("Error reading the agent's ports: %w", err)
+	}
+	ports, ok := self["xDS"]["Ports"].(map[string]any)
 	if !ok {
-		return number(xds, "Port"), haveCA
+		ports = map[string]any{"Plaintext": self["xDS"]["Port"]}
 	}
-	plain, encryptedPort := number(ports, "Plaintext"), number(ports, "TLS")
-	if encryptedPort > 0 && (haveCA || plain == 0) {
-		return encryptedPort, true
+	plain, _ := ports["Plaintext"].(float64)
+	encrypted, _ := ports["TLS"].(float64)
+	switch {
+	case encrypted > 0 && (haveCA || plain <= 0):
+		return "https://" + net.JoinHostPort(host, strconv.Itoa(int(encrypted))), nil
+	case plain > 0:
+		return net.JoinHostPort(host, strconv.Itoa(int(plain))), nil
 	}
-	return plain, haveCA
+	warnf(o.f, "assuming xDS address %s, but the agent's xDS server is disabled; set ports.grpc and restart the agent", fallback)
+	return fallback, nil
 }
 
-// agentHostFromAddress returns the host in an agent's address, or the loopback address for a Unix socket.
-func agentHostFromAddress(address string) string {
+// localAgentHost returns the host in an agent's HTTP address if it is a loopback address, and otherwise 127.0.0.1.
+func localAgentHost(address string) string {
 	_, address = splitSchemeAndHost(address)
-	host, _, err := net.SplitHostPort(address)
-	if err != nil || host == "" || strings.Contains(address, "/") && !strings.Contains(address, ":") {
-		return "127.0.0.1"
+	if a, err := netip.ParseAddrPort(address); err == nil && a.Addr().IsLoopback() {
+		return a.Addr().String()
 	}
-	return host
+	return "127.0.0.1"
 }
 
 func splitSchemeAndHost(address string) (scheme, rest string) {
@@ -360,12 +415,9 @@ func splitSchemeAndHost(address string) (scheme, rest string) {
 
 // resolveToIPAndPort splits an address and resolves its host, because Envoy needs an IP address here.
 func resolveToIPAndPort(address string) (ip string, port int, err error) {
-	host, text, err := net.SplitHostPort(address)
+	host, port, err := parseListenAddress(address)
 	if err != nil {
 		return "", 0, err
-	}
-	if port, err = strconv.Atoi(text); err != nil || port < 1 || port > 65535 {
-		return "", 0, fmt.Errorf("invalid port %q", text)
 	}
 	if host == "" || strings.EqualFold(host, "localhost") {
 		return "127.0.0.1", port, nil

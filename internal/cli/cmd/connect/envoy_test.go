@@ -1,7 +1,9 @@
 package connect
 
 import (
+	"cmp"
 	"encoding/json"
+	"fmt"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -9,6 +11,7 @@ import (
 	"testing"
 
 	bootstrapv3 "github.com/envoyproxy/go-control-plane/envoy/config/bootstrap/v3"
+	core "github.com/envoyproxy/go-control-plane/envoy/config/core/v3"
 	metrics "github.com/envoyproxy/go-control-plane/envoy/config/metrics/v3"
 	_ "github.com/envoyproxy/go-control-plane/envoy/extensions/filters/http/router/v3" // known to Envoy
 	_ "github.com/envoyproxy/go-control-plane/envoy/extensions/filters/network/http_connection_manager/v3"
@@ -132,11 +135,13 @@ func TestBootstrapHasTheClientCertificate(t *testing.T) {
 
 func TestRegistrationCannotExtendATemplate(t *testing.T) {
 	const injection = `1s","admin":{},"x":"`
-	if b := (&bootstrapConfig{settings: map[string]any{"envoy_stats_flush_interval": injection}}); b.validate() == nil {
-		t.Errorf("the interval %s was accepted", injection)
-	}
-	if got, want := escapeJSONString(injection), `1s\",\"admin\":{},\"x\":\"`; got != want {
-		t.Errorf("escaped(%s) = %s, want %s", injection, got, want)
+	b := &bootstrapConfig{id: injection, cluster: injection, service: injection, lookupEnv: os.LookupEnv}
+	b.settings = map[string]any{flushIntervalKey: injection}
+	f := b.buildTemplateFields(b.buildEnvoyConfig())
+	for _, got := range []string{f.StatsFlushInterval, f.ProxyID, f.ProxyCluster, f.ProxySourceService} {
+		if want := `1s\",\"admin\":{},\"x\":\"`; got != want {
+			t.Errorf("%s is inserted as %s, want %s", injection, got, want)
+		}
 	}
 }
 
@@ -249,14 +254,108 @@ func TestReadyListener(t *testing.T) {
 	}
 }
 
-func TestGatewayBootstrap(t *testing.T) {
-	const gateway = `{"Kind":"mesh-gateway","ID":"web-proxy","Service":"outside","Datacenter":"dc1"}`
-	r := clitest.Do(t, NewCommand, clitest.Run{
-		Args: strings.Fields("connect envoy -proxy-id web-proxy -bootstrap"), Agent: clitest.NewAgent(t, envoyResponses(gateway, plainPort)),
-	})
-	b := &bootstrapv3.Bootstrap{}
-	if err := protojson.Unmarshal([]byte(r.Out), b); err != nil || b.GetNode().GetCluster() != "outside" {
-		t.Errorf("%v, %s: node %v, want one of the gateway outside", err, r.Err, b.GetNode())
+// summarizeBootstrap lists a configuration's node and its static clusters, listeners and secrets.
+func summarizeBootstrap(b *bootstrapv3.Bootstrap) string {
+	words := []string{b.GetNode().GetCluster()}
+	if node := b.GetNode().GetMetadata().GetFields()["node_name"]; node != nil {
+		words[0] += "@" + node.GetStringValue()
+	}
+	add := func(name string, a *core.Address, socket *core.TransportSocket) {
+		address := fmt.Sprint(a.GetSocketAddress().GetAddress(), ":", a.GetSocketAddress().GetPortValue())
+		if name += "=" + cmp.Or(a.GetPipe().GetPath(), address); socket != nil {
+			name += "+tls"
+		}
+		words = append(words, name)
+	}
+	for _, c := range b.GetStaticResources().GetClusters() {
+		endpoint := c.GetLoadAssignment().GetEndpoints()[0].GetLbEndpoints()[0].GetEndpoint()
+		add(c.GetName(), endpoint.GetAddress(), c.GetTransportSocket())
+	}
+	for _, l := range b.GetStaticResources().GetListeners() {
+		add(l.GetName(), l.GetAddress(), l.GetFilterChains()[0].GetTransportSocket())
+	}
+	for _, s := range b.GetStaticResources().GetSecrets() {
+		words = append(words, s.GetName())
+	}
+	return strings.Join(words, " ")
+}
+
+// TestBootstrapFlags expects the values that Consul 1.16 prints for the same flags.
+func TestBootstrapFlags(t *testing.T) {
+	ca := filepath.Join(t.TempDir(), "ca.pem")
+	if err := os.WriteFile(ca, []byte("<root>"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	const (
+		web     = "-sidecar-for web-1 "
+		agent   = " local_agent=127.0.0.1:8502"
+		admin   = agent + " self_admin=127.0.0.1:19000"
+		gateway = `{"Kind":"ingress-gateway","ID":"web-proxy","Service":"front","Datacenter":"dc1"}`
+	)
+	metrics := strings.Replace(sidecar, `"Config":{}`, `"Config":{"ENVOY_prometheus_bind_addr":"0.0.0.0:9102"}`, 1)
+	stats := strings.Replace(sidecar, `"Config":{}`, `"Config":{"envoy_stats_bind_addr":"0.0.0.0:0"}`, 1)
+	for _, c := range []struct {
+		flags, proxy string
+		self         clitest.Response
+		want         string
+	}{
+		{flags: web + "-address 127.0.0.1:19101 -wan-address :1 -service s -deregister-after-critical x", want: "web" + agent},
+		{flags: web + "-envoy-version 1.26.0 -ignore-envoy-compatibility -enable-config-gen-logging", want: "web" + agent},
+		{flags: web + "-envoy-ready-bind-port 5 -admin-bind 127.0.0.2:0", want: "web" + agent},
+		{flags: "-proxy-id web-proxy -sidecar-for other", want: "web" + agent},
+		{flags: "-proxy-id web-proxy -node-name n2", want: "web@n2" + agent},
+		{flags: web, self: clitest.Response{Status: 403}, want: "web" + agent},
+		{flags: web, self: clitest.Response{Body: "{}"}, want: "web" + agent},
+		{flags: web + "-grpc-ca-file " + ca, want: "web" + agent},
+		{flags: web + "-grpc-addr localhost:1 -grpc-ca-file " + ca, want: "web local_agent=127.0.0.1:1"},
+		{flags: web + "-grpc-addr https://localhost:1", want: "web local_agent=127.0.0.1:1+tls"},
+		{flags: web + "-grpc-addr unix://a/b", want: "web local_agent=a/b"},
+		{flags: web + "-grpc-addr unix://a/b -grpc-ca-file " + ca, want: "web local_agent=a/b+tls"},
+		{flags: web, proxy: stats, want: "web" + admin + " envoy_metrics_listener=0.0.0.0:0"},
+		{flags: web + "-no-central-config", proxy: metrics, want: "web" + agent},
+		{
+			flags: web + "-prometheus-backend-port 20100", proxy: metrics,
+			want: "web" + agent + " prometheus_backend=127.0.0.1:20100 envoy_prometheus_metrics_listener=0.0.0.0:9102",
+		},
+		{
+			flags: web + "-prometheus-ca-file a -prometheus-cert-file b -prometheus-key-file c", proxy: metrics,
+			want: "web" + admin + " envoy_prometheus_metrics_listener=0.0.0.0:9102+tls prometheus_cert prometheus_validation_context",
+		},
+		{flags: "-proxy-id web-proxy", proxy: gateway, want: "web-proxy" + agent},
+		{flags: "-proxy-id web-proxy -mesh-gateway", proxy: gateway, want: "mesh-gateway" + agent},
+		{flags: "-proxy-id web-proxy -gateway api -service s -address :1", proxy: gateway, want: "s" + agent},
+		{flags: "-gateway ingress", proxy: gateway, want: "front" + admin + " envoy_ready_listener=127.0.0.1:8443"},
+		{
+			flags: "-gateway ingress -proxy-id web-proxy -address 127.0.0.1:0", proxy: gateway,
+			want: "ingress-gateway" + admin + " envoy_ready_listener=127.0.0.1:0",
+		},
+	} {
+		all := envoyResponses(cmp.Or(c.proxy, sidecar), plainPort)
+		all["GET /v1/catalog/node-services/n2?merge-central-config="] = clitest.Response{Body: `{"Node":{},"Services":[` + sidecar + `]}`}
+		if c.self.Status != 0 || c.self.Body != "" {
+			all["GET "+selfPath] = c.self
+		}
+		args := strings.Fields("connect envoy -bootstrap " + c.flags)
+		r := clitest.Do(t, NewCommand, clitest.Run{Args: args, Agent: clitest.NewAgent(t, all)})
+		b := &bootstrapv3.Bootstrap{}
+		if err := cmp.Or(protojson.Unmarshal([]byte(r.Out), b), b.ValidateAll()); err != nil {
+			t.Errorf("%s: %v: %s", c.flags, err, r.Err)
+		} else if got := summarizeBootstrap(b); got != c.want {
+			t.Errorf("%s:\ngot  %s\nwant %s", c.flags, got, c.want)
+		}
+	}
+}
+
+func TestCustomStatsTags(t *testing.T) {
+	proxy := strings.Replace(sidecar, `"Config":{}`, `"Config":{"envoy_stats_tags":["Team=a=b","canary","local_cluster=x"]}`, 1)
+	var got []string
+	for _, tag := range runEnvoyBootstrap(t, proxy, plainPort, "-omit-deprecated-tags").GetStatsConfig().GetStatsTags() {
+		if strings.Count(tag.GetTagName(), ".") < 2 { // skips consul.source.*, consul.destination.* and consul.upstream.*
+			got = append(got, tag.GetTagName()+":"+tag.GetFixedValue())
+		}
+	}
+	if want := "[team:a=b canary:1 local_cluster:x]"; fmt.Sprint(got) != want {
+		t.Errorf("got tags %v, want %s", got, want)
 	}
 }
 
@@ -274,8 +373,9 @@ func TestStatsTags(t *testing.T) {
 		}
 	}
 	for name, want := range map[string]string{
-		"consul.destination.custom_hash": "1a2b", "consul.destination.service_subset": "v2", "consul.destination.service": "api",
-		"consul.destination.datacenter": "dc2", "consul.destination.trust_domain": "x-y.consul", "consul.upstream.service": "db",
+		"consul.destination.custom_hash": "failover-target~0~1a2b", "consul.destination.service_subset": "v2", "consul.destination.service": "api",
+		"consul.destination.datacenter": "dc2", "consul.destination.trust_domain": "x-y", "consul.upstream.service": "db",
+		"consul.service": "api", "consul.destination.routing_type": "internal",
 		"consul.upstream.datacenter": "dc1", "local_cluster": "web", "consul.source.datacenter": "dc1",
 	} {
 		if tags[name] != want {
@@ -297,14 +397,18 @@ func TestEnvoyFailures(t *testing.T) {
 			Responses: responses{"GET /v1/agent/service/x": {Status: 404, Body: "unknown service ID: x"}},
 			Err:       "failed fetch proxy config from local agent: Unexpected response code: 404 (unknown service ID: x)",
 		},
+		{Name: "node without ID", Args: "connect envoy -sidecar-for x -node-name n", Code: 1, Err: "-node-name requires -proxy-id"},
 		{
-			Name: "a token that may not read the port", Args: "connect envoy -proxy-id web-proxy -bootstrap", Code: 1,
-			Responses: responses{"GET " + sidecarPath: {Body: sidecar}, "GET " + selfPath: {Status: 403, Body: "Permission denied"}},
-			Err:       "The token is not allowed to read the agent's ports; specify the gRPC address, such as -grpc-addr 127.0.0.1:8502: ",
+			Name: "unknown node", Args: "connect envoy -proxy-id x -node-name n", Code: 1,
+			Responses: responses{"GET /v1/catalog/node-services/n?merge-central-config=": {Body: "null"}},
+			Err:       `Proxy service with ID "x" not found on node n`,
 		},
+		{Name: "incomplete TLS flags", Args: "connect envoy -proxy-id x -prometheus-ca-file f", Code: 1, Err: "TLS for metrics requires"},
+		{Name: "invalid backend", Args: "connect envoy -proxy-id x -prometheus-backend-port x", Code: 1, Err: "-prometheus-backend-port must"},
 		{
-			Name: "an agent without the port", Args: "connect envoy -proxy-id web-proxy -bootstrap", Code: 1, Responses: envoyResponses(sidecar, `{}`),
-			Err: "the agent's xDS server is disabled; set ports.grpc in the agent configuration (usually to 8502) and restart the agent\n",
+			Name: "object instead of a string", Args: "connect envoy -proxy-id web-proxy -bootstrap", Code: 1,
+			Responses: envoyResponses(strings.Replace(bad, `"{"`, `{}`, 1), plainPort),
+			Err:       "envoy_tracing_json for proxy web-proxy must be a string\n",
 		},
 		{
 			Name: "invalid JSON in a setting", Args: "connect envoy -proxy-id web-proxy -bootstrap", Code: 1, Responses: envoyResponses(bad, plainPort),
@@ -316,8 +420,8 @@ func TestEnvoyFailures(t *testing.T) {
 			Err:       "envoy_statsd_url for proxy web-proxy: environment variable NOT_SET is not set\n",
 		},
 		{
-			Name: "a file without a certificate", Args: "connect envoy -proxy-id web-proxy -bootstrap -grpc-ca-file /dev/null", Code: 1,
-			Responses: envoyResponses(sidecar, plainPort), Err: "-grpc-ca-file: no PEM certificate found in /dev/null\n",
+			Name: "missing CA file", Args: "connect envoy -proxy-id web-proxy -bootstrap -grpc-ca-file /does/not/exist", Code: 1,
+			Responses: envoyResponses(sidecar, plainPort), Err: "Error reading the CA certificates for xDS: ",
 		},
 		{
 			Name: "no Envoy", Args: "connect envoy -proxy-id web-proxy -envoy-binary /does/not/exist", Code: 1, Responses: envoyResponses(sidecar, plainPort),

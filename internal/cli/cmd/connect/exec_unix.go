@@ -34,8 +34,16 @@ func execEnvoy(binary string, config []byte, args []string) error {
 		return cli.Failf("Error writing the Envoy bootstrap configuration: %w", err)
 	}
 	argv := []string{binary, "--config-path", fmt.Sprintf("/dev/fd/%d", fd)}
-	if !slices.ContainsFunc(args, func(a string) bool { return strings.HasPrefix(a, "--restart-epoch") }) {
+	if !slices.ContainsFunc(args, configuresHotRestart) {
 		argv = append(argv, "--disable-hot-restart") // it would need a unique base ID for each proxy on the host
 	}
 	return cli.Failf("Error starting %s: %w", binary, unix.Exec(binary, append(argv, args...), os.Environ()))
+}
+
+// configuresHotRestart reports whether an argument for Envoy is a flag that concerns hot restarts.
+func configuresHotRestart(arg string) bool {
+	name, _, _ := strings.Cut(arg, "=")
+	return slices.Contains([]string{
+		"--restart-epoch", "--hot-restart-version", "--drain-time-s", "--parent-shutdown-time-s", "--disable-hot-restart",
+	}, name)
 }

@@ -8,7 +8,6 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"time"
 
 	"github.com/hashicorp/consul/api"
 	"github.com/spf13/cobra"
@@ -28,7 +27,11 @@ type gatewayOptions struct {
 	address, wanAddress string
 	bindAddresses       []string
 	exposeServers       bool
-	deregisterAfter     time.Duration
+	deregisterAfter     string
+
+	// validateFlags parses the addresses into these fields.
+	lan, wan api.ServiceAddress
+	binds    map[string]api.ServiceAddress
 }
 
 // gatewayKinds are the values of -gateway.
@@ -50,109 +53,105 @@ func (g *gatewayOptions) addFlags(cmd *cobra.Command) {
 	flags.StringVar(&g.wanAddress, "wan-address", "", "with -gateway -register: `ADDRESS:PORT` to advertise to other datacenters")
 	flags.StringArrayVar(&g.bindAddresses, "bind-address", nil, "with -gateway -register: listen on `NAME=ADDRESS:PORT` "+
 		"instead of -address; can be repeated")
-	flags.BoolVar(&g.exposeServers, "expose-servers", false, "with -gateway=mesh -register: route WAN federation "+
-		"through this gateway (not supported by ctl servers)")
-	flags.DurationVar(&g.deregisterAfter, "deregister-after-critical", 0, "with -gateway -register: deregister the gateway once its "+
+	flags.BoolVar(&g.exposeServers, "expose-servers", false, "with -gateway=mesh -register: mark the gateway for WAN "+
+		"federation; has no effect with ctl servers")
+	flags.StringVar(&g.deregisterAfter, "deregister-after-critical", "", "with -gateway -register: deregister the gateway once its "+
 		"health check has been critical for `DURATION`, such as 6h; minimum 1m")
 	_ = cmd.RegisterFlagCompletionFunc("gateway", cobra.FixedCompletions(slices.Sorted(maps.Keys(gatewayKinds)), cobra.ShellCompDirectiveNoFileComp))
 }
 
-// validateFlags returns an error if the flags conflict.
-func (g *gatewayOptions) validateFlags(cmd *cobra.Command) error {
-	kind, known := gatewayKinds[g.kind]
+// validateFlags parses the addresses, and returns an error if one is invalid or the flags conflict. Flags that do not
+// apply are ignored, because schedulers such as Nomad pass -address to every proxy.
+func (g *gatewayOptions) validateFlags(cmd *cobra.Command) (err error) {
+	_, known := gatewayKinds[g.kind]
 	switch {
-	case g.kind == "" && (g.address != "" || g.wanAddress != "" || len(g.bindAddresses) > 0 || g.exposeServers || g.deregisterAfter != 0):
-		return cli.Usagef(cmd, "-address, -wan-address, -bind-address, -expose-servers and -deregister-after-critical require -gateway")
-	case g.kind == "":
-		return nil
-	case cmd.Flags().Changed("sidecar-for"):
-		return cli.Usagef(cmd, "-gateway and -sidecar-for are mutually exclusive")
-	case !known:
+	case g.kind != "" && !known:
 		return cli.Usagef(cmd, "invalid -gateway %q: must be mesh, ingress, terminating or api", g.kind)
-	case !g.register && (g.service != "" || g.wanAddress != "" || len(g.bindAddresses) > 0 || g.exposeServers || g.deregisterAfter != 0):
-		return cli.Usagef(cmd, "-service, -wan-address, -bind-address, -expose-servers and -deregister-after-critical require "+
-			"-register; without it, these settings come from the existing registration")
-	case g.exposeServers && kind != api.ServiceKindMeshGateway:
-		return cli.Usagef(cmd, "-expose-servers requires -gateway=mesh")
-	case len(g.bindAddresses) > 0 && g.usesConfigEntryPorts():
-		return cli.Usagef(cmd, "-bind-address requires -gateway=mesh or -gateway=terminating; other gateways listen on the "+
-			"ports in their config entry")
+	case g.exposeServers && (g.kind != "mesh" || !g.register):
+		return cli.Usagef(cmd, "-expose-servers requires -gateway=mesh and -register")
+	}
+	if g.lan, err = parseGatewayAddress(g.address); err != nil {
+		return cli.Failf("-address %s: %w", g.address, err)
+	}
+	if g.wan, err = parseGatewayAddress(g.wanAddress); err != nil {
+		return cli.Failf("-wan-address %s: %w", g.wanAddress, err)
+	}
+	g.binds = map[string]api.ServiceAddress{}
+	for _, text := range g.bindAddresses {
+		name, address, ok := strings.Cut(text, "=")
+		if !ok {
+			return cli.Failf("-bind-address %s: expected NAME=ADDRESS:PORT", text)
+		}
+		if g.binds[name], err = parseGatewayAddress(address); err != nil {
+			return cli.Failf("-bind-address %s: %w", text, err)
+		}
 	}
 	return nil
 }
 
-// usesConfigEntryPorts reports whether the gateway's ports come from a config entry rather than its registration.
-func (g *gatewayOptions) usesConfigEntryPorts() bool { return g.kind == "ingress" || g.kind == "api" }
+// parseGatewayAddress expands a go-sockaddr template and splits the result. The host or the port may be omitted.
+func parseGatewayAddress(text string) (a api.ServiceAddress, err error) {
+	if text, err = netutil.ExpandTemplate(netutil.SystemHost{}, text); err != nil {
+		return a, err
+	}
+	if _, err := netip.ParseAddr(text); err == nil || text == "" {
+		return api.ServiceAddress{Address: text, Port: defaultGatewayPort}, nil
+	}
+	if a.Address, a.Port, err = parseListenAddress(text); a == (api.ServiceAddress{}) {
+		a.Port = defaultGatewayPort
+	}
+	return a, err
+}
+
+// checkAddressIsLocal returns an error if the gateway would listen on -address, but this host does not have it.
+func (g *gatewayOptions) checkAddressIsLocal() error {
+	if g.lan.Address == "" || len(g.binds) > 0 {
+		return nil
+	}
+	if ip, err := netip.ParseAddr(g.lan.Address); err == nil && !ip.IsUnspecified() {
+		if socket, err := net.ListenUDP("udp", net.UDPAddrFromAddrPort(netip.AddrPortFrom(ip, 0))); err == nil {
+			return socket.Close()
+		}
+	}
+	return cli.Failf("-address %s is not an IP address of this host; use a local address, or set -bind-address", g.address)
+}
 
 // buildRegistration returns the gateway's registration, without a check.
-func (g *gatewayOptions) buildRegistration(id string) (*api.AgentServiceRegistration, error) {
+func (g *gatewayOptions) buildRegistration(id string) *api.AgentServiceRegistration {
 	kind := gatewayKinds[g.kind]
-	r := &api.AgentServiceRegistration{Kind: kind, Name: cmp.Or(g.service, string(kind)), Port: defaultGatewayPort}
-	r.ID = cmp.Or(id, r.Name)
-	var err error
-	if g.address != "" {
-		if r.Address, r.Port, err = expandAddressTemplate(g.address); err != nil {
-			return nil, cli.Failf("-address %s: %w", g.address, err)
+	name := cmp.Or(g.service, string(kind))
+	r := &api.AgentServiceRegistration{
+		Kind:            kind,
+		ID:              cmp.Or(id, name),
+		Name:            name,
+		Address:         g.lan.Address,
+		Port:            g.lan.Port,
+		TaggedAddresses: map[string]api.ServiceAddress{},
+	}
+	for tag, a := range map[string]api.ServiceAddress{"lan": g.lan, "wan": g.wan} {
+		if a.Address != "" {
+			r.TaggedAddresses[tag] = a
 		}
 	}
-	if g.wanAddress != "" {
-		host, port, err := expandAddressTemplate(g.wanAddress)
-		if err != nil {
-			return nil, cli.Failf("-wan-address %s: %w", g.wanAddress, err)
-		}
-		if host == "" {
-			return nil, cli.Failf("-wan-address %s: specify an address that other datacenters can reach", g.wanAddress)
-		}
-		r.TaggedAddresses = map[string]api.ServiceAddress{"wan": {Address: host, Port: port}}
-	}
-	if len(g.bindAddresses) > 0 {
-		binds := map[string]api.ServiceAddress{}
-		for _, text := range g.bindAddresses {
-			name, address, ok := strings.Cut(text, "=")
-			if !ok || name == "" {
-				return nil, cli.Failf("-bind-address %s: expected NAME=ADDRESS:PORT", text)
-			}
-			host, port, err := expandAddressTemplate(address)
-			if err != nil {
-				return nil, cli.Failf("-bind-address %s: %w", text, err)
-			}
-			binds[name] = api.ServiceAddress{Address: host, Port: port}
-		}
+	if len(g.binds) > 0 {
 		r.Proxy = &api.AgentServiceConnectProxyConfig{Config: map[string]any{
-			"envoy_gateway_no_default_bind": true, "envoy_gateway_bind_addresses": binds,
+			"envoy_gateway_no_default_bind": true, "envoy_gateway_bind_addresses": g.binds,
 		}}
 	}
 	if g.exposeServers {
 		r.Meta = map[string]string{"consul-wan-federation": "1"}
 	}
-	return r, nil
+	return r
 }
 
-// checkExposeServersSupport returns an error if the agent does not support one of the flags.
-func (g *gatewayOptions) checkExposeServersSupport(client *api.Client) error {
+// warnIfServersCannotBeExposed warns about -expose-servers, unless the agent is known to be Consul.
+func (g *gatewayOptions) warnIfServersCannotBeExposed(f *cli.Factory, client *api.Client) {
 	if !g.exposeServers {
-		return nil
+		return
 	}
-	self, err := client.Agent().Self()
-	if err != nil {
-		return cli.Failf("Error checking whether the agent supports -expose-servers: %w", err)
+	if self, err := client.Agent().Self(); err != nil || self["Config"]["CtlVersion"] != nil {
+		warnf(f, "-expose-servers has no effect with ctl servers; connect the servers directly, or use cluster peering")
 	}
-	if self["Config"]["CtlVersion"] != nil {
-		return cli.FailKindf(failure.Unsupported, "-expose-servers: WAN federation through mesh gateways requires Consul "+
-			"servers. Connect the ctl servers to each other directly, or run separate clusters with cluster peering")
-	}
-	return nil
-}
-
-// expandAddressTemplate expands a go-sockaddr template and splits the result. The host or the port may be omitted.
-func expandAddressTemplate(text string) (host string, port int, err error) {
-	if text, err = netutil.ExpandTemplate(netutil.SystemHost{}, text); err != nil {
-		return "", 0, err
-	}
-	if _, err := netip.ParseAddr(text); err == nil {
-		return text, defaultGatewayPort, nil
-	}
-	return parseListenAddress(text)
 }
 
 // findRegisteredID returns the ID of the one gateway of this kind that is registered with the agent.
@@ -179,33 +178,17 @@ func (g *gatewayOptions) findRegisteredID(client *api.Client) (string, error) {
 	}
 }
 
-// readinessAddress returns the address of an ingress or API gateway's readiness endpoint, or "". The gateway's check
-// uses it, because traffic arrives on other ports.
-func (g *gatewayOptions) readinessAddress() (string, error) {
-	if !g.usesConfigEntryPorts() || !g.register && g.address == "" {
-		return "", nil
-	}
-	r, err := g.buildRegistration("")
-	if err != nil {
-		return "", err
-	}
-	return net.JoinHostPort(r.Address, strconv.Itoa(r.Port)), nil
-}
-
-// formatDeregisterAfter formats -deregister-after-critical for the agent API, or returns "" if it is unset.
-func (g *gatewayOptions) formatDeregisterAfter() string {
-	if g.deregisterAfter == 0 {
-		return ""
-	}
-	return g.deregisterAfter.String()
+// dialAddress returns the address at which the agent reaches the gateway.
+func (g *gatewayOptions) dialAddress() string {
+	return net.JoinHostPort(cmp.Or(g.lan.Address, "127.0.0.1"), strconv.Itoa(g.lan.Port))
 }
 
 // newTCPCheck returns a check of the gateway's port, for gateways whose process the agent cannot monitor.
 func (g *gatewayOptions) newTCPCheck(r *api.AgentServiceRegistration) *api.AgentServiceCheck {
 	return &api.AgentServiceCheck{
 		Name:                           string(r.Kind) + " listening",
-		TCP:                            net.JoinHostPort(cmp.Or(r.Address, "127.0.0.1"), strconv.Itoa(r.Port)),
+		TCP:                            g.dialAddress(),
 		Interval:                       "10s",
-		DeregisterCriticalServiceAfter: g.formatDeregisterAfter(),
+		DeregisterCriticalServiceAfter: g.deregisterAfter,
 	}
 }

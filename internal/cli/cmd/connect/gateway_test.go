@@ -3,6 +3,7 @@ package connect
 import (
 	"encoding/json"
 	"net/http"
+	"slices"
 	"strings"
 	"testing"
 
@@ -20,10 +21,10 @@ func TestRegisterGateway(t *testing.T) {
 		ready string
 	}{
 		{
-			name: "a mesh gateway", flags: "-gateway=mesh -register -address 10.0.0.7:8443 -wan-address 198.51.100.7:443 -deregister-after-critical 6h",
-			want: `{"Kind":"mesh-gateway","ID":"mesh-gateway","Name":"mesh-gateway","Address":"10.0.0.7","Port":8443,
-				"TaggedAddresses":{"wan":{"Address":"198.51.100.7","Port":443}},
-				"Check":{"Name":"mesh-gateway listening","TCP":"10.0.0.7:8443","Interval":"10s","DeregisterCriticalServiceAfter":"6h0m0s"}}`,
+			name: "a mesh gateway", flags: "-gateway=mesh -register -address 127.0.0.1:8443 -wan-address 198.51.100.7:443 -deregister-after-critical 6h",
+			want: `{"Kind":"mesh-gateway","ID":"mesh-gateway","Name":"mesh-gateway","Address":"127.0.0.1","Port":8443,
+				"TaggedAddresses":{"lan":{"Address":"127.0.0.1","Port":8443},"wan":{"Address":"198.51.100.7","Port":443}},
+				"Check":{"Name":"mesh-gateway listening","TCP":"127.0.0.1:8443","Interval":"10s","DeregisterCriticalServiceAfter":"6h"}}`,
 		},
 		{
 			name: "other addresses to listen", flags: "-gateway=terminating -register -service outside -proxy-id outside-1 -address :8443 -bind-address a=10.0.0.8:1 -bind-address b=10.0.0.9:2",
@@ -33,9 +34,19 @@ func TestRegisterGateway(t *testing.T) {
 				"Check":{"Name":"terminating-gateway listening","TCP":"127.0.0.1:8443","Interval":"10s"}}`,
 		},
 		{
-			name: "an ingress gateway", flags: `-gateway=ingress -register -service front -address 127.0.0.3:8888`, ready: "127.0.0.3:8888",
-			want: `{"Kind":"ingress-gateway","ID":"front","Name":"front","Address":"127.0.0.3","Port":8888,
-				"Check":{"Name":"ingress-gateway listening","TCP":"127.0.0.3:8888","Interval":"10s"}}`,
+			name: "an ingress gateway", flags: `-gateway=ingress -register -service front -address 127.0.0.1:8888`, ready: "127.0.0.1:8888",
+			want: `{"Kind":"ingress-gateway","ID":"front","Name":"front","Address":"127.0.0.1","Port":8888,
+				"TaggedAddresses":{"lan":{"Address":"127.0.0.1","Port":8888}},
+				"Check":{"Name":"ingress-gateway listening","TCP":"127.0.0.1:8888","Interval":"10s"}}`,
+		},
+		{
+			name: "an API gateway", flags: "-gateway=api -register -sidecar-for web-1 -address :0 -wan-address :1",
+			want: `{"Kind":"api-gateway","ID":"api-gateway","Name":"api-gateway","Port":8443}`,
+		},
+		{
+			name: "exposed servers", flags: "-mesh-gateway -register -expose-servers",
+			want: `{"Kind":"mesh-gateway","ID":"mesh-gateway","Name":"mesh-gateway","Port":8443,"Meta":{"consul-wan-federation":"1"},
+				"Check":{"Name":"mesh-gateway listening","TCP":"127.0.0.1:8443","Interval":"10s"}}`,
 		},
 	} {
 		t.Run(c.name, func(t *testing.T) {
@@ -51,7 +62,8 @@ func TestRegisterGateway(t *testing.T) {
 			if r.Code != 0 {
 				t.Fatalf("%s: exit code %d: %s", c.flags, r.Code, r.Err)
 			}
-			if err := json.Unmarshal([]byte(agent.Requests()[0].Body), &got); err != nil {
+			i := slices.Index(agent.RequestLines(), "PUT /v1/agent/service/register")
+			if err := json.Unmarshal([]byte(agent.Requests()[i].Body), &got); err != nil {
 				t.Fatal(err)
 			}
 			if diff := cmp.Diff(want, got); diff != "" {
@@ -71,19 +83,14 @@ func TestGatewayFlags(t *testing.T) {
 	envoy := func(text string) string { return usage("envoy [options] [-- ENVOY-OPTIONS]", text) }
 	proxy := func(text string) string { return usage("proxy [options]", text) }
 	two := responses{"GET /v1/agent/services": {Body: `{"a":{"ID":"a","Kind":"mesh-gateway"},"b":{"ID":"b","Kind":"mesh-gateway"}}`}}
-	const settings = "-service, -wan-address, -bind-address, -expose-servers and -deregister-after-critical require -register; without it, these settings come from the existing registration"
 	clitest.Check(t, NewCommand, []clitest.Case{
 		{Name: "an unknown kind", Args: "connect envoy -gateway=x", Code: 1, Err: envoy(`invalid -gateway "x": must be mesh, ingress, terminating or api`)},
-		{Name: "no kind", Args: "connect envoy -register", Code: 1, Err: envoy("-register and -service require -gateway")},
+		{Name: "no kind", Args: "connect envoy -register", Code: 1, Err: envoy("-register requires -gateway")},
+		{Name: "two kinds", Args: "connect envoy -mesh-gateway -gateway=mesh", Code: 1, Err: envoy("-mesh-gateway and -gateway are mutually exclusive")},
+		{Name: "an invalid address", Args: "connect envoy -sidecar-for web -address x", Code: 1, Err: "-address x: expected ADDRESS:PORT\n"},
 		{
-			Name: "an address without a gateway", Args: "connect envoy -sidecar-for web -address :1", Code: 1,
-			Err: envoy("-address, -wan-address, -bind-address, -expose-servers and -deregister-after-critical require -gateway"),
-		},
-		{Name: "a sidecar as a gateway", Args: "connect envoy -gateway=mesh -sidecar-for web", Code: 1, Err: envoy("-gateway and -sidecar-for are mutually exclusive")},
-		{Name: "settings without registration", Args: "connect envoy -gateway=mesh -wan-address :1", Code: 1, Err: envoy(settings)},
-		{
-			Name: "addresses of an ingress gateway", Args: "connect envoy -gateway=ingress -register -bind-address a=:1", Code: 1,
-			Err: envoy("-bind-address requires -gateway=mesh or -gateway=terminating; other gateways listen on the ports in their config entry"),
+			Name: "another host's address", Args: "connect envoy -gateway=mesh -register -address 192.0.2.1:1", Code: 1,
+			Err: "-address 192.0.2.1:1 is not an IP address of this host",
 		},
 		{Name: "an invalid template", Args: "connect envoy -gateway=mesh -register -address {{x}}:1", Code: 1, Err: `-address {{x}}:1: address template "{{x}}:1": template: address:1: function "x" not defined` + "\n"},
 		{
@@ -91,12 +98,8 @@ func TestGatewayFlags(t *testing.T) {
 			Err: "-bind-address :1: expected NAME=ADDRESS:PORT\n",
 		},
 		{
-			Name: "a WAN address without a host", Args: "connect envoy -gateway=mesh -register -wan-address :1", Code: 1,
-			Err: "-wan-address :1: specify an address that other datacenters can reach\n",
-		},
-		{
-			Name: "servers of ctl", Args: "connect envoy -gateway=mesh -register -expose-servers", Code: 1, Responses: responses{"GET /v1/agent/self": {Body: `{"Config":{"CtlVersion":"1.0"}}`}},
-			Err: "-expose-servers: WAN federation through mesh gateways requires Consul servers. Connect the ctl servers to each other directly, or run separate clusters with cluster peering\n",
+			Name: "exposed servers without a registration", Args: "connect envoy -gateway=mesh -expose-servers", Code: 1,
+			Err: envoy("-expose-servers requires -gateway=mesh and -register"),
 		},
 		{
 			Name: "no gateway", Args: "connect envoy -gateway=ingress", Code: 1, Responses: two,

@@ -145,12 +145,8 @@ func (o *proxyOptions) applyEnvDefaults() {
 func (o *proxyOptions) resolveProxyRegistration(consul *consulapi.Client, unregistered *proxycfg.Registration) (id string, service *consulapi.AgentServiceRegistration, err error) {
 	switch {
 	case o.gateway.kind != "" && o.register:
-		if err := o.gateway.checkExposeServersSupport(consul); err != nil {
-			return "", nil, err
-		}
-		if service, err = o.gateway.buildRegistration(o.proxyID); err != nil {
-			return "", nil, err
-		}
+		o.gateway.warnIfServersCannotBeExposed(o.f, consul)
+		service = o.gateway.buildRegistration(o.proxyID)
 	case o.register:
 		service = &consulapi.AgentServiceRegistration{
 			Kind:    consulapi.ServiceKindConnectProxy,
@@ -175,7 +171,7 @@ func (o *proxyOptions) resolveProxyRegistration(consul *consulapi.Client, unregi
 		TTL:                            heartbeatTTL.String(),
 		Status:                         api.Passing,
 		Notes:                          "The proxy that ctl connect proxy runs",
-		DeregisterCriticalServiceAfter: o.gateway.formatDeregisterAfter(),
+		DeregisterCriticalServiceAfter: o.gateway.deregisterAfter,
 	}
 	return service.ID, service, nil
 }
@@ -249,14 +245,14 @@ func (o *proxyOptions) adHocProxyFromFlags(cmd *cobra.Command) (*proxycfg.Regist
 	return r, nil
 }
 
-// parseListenAddress parses ADDRESS:PORT, where ADDRESS may be empty.
+// parseListenAddress parses ADDRESS:PORT, where ADDRESS may be empty and PORT may be 0.
 func parseListenAddress(text string) (host string, port int, err error) {
 	host, number, err := net.SplitHostPort(text)
 	if err != nil {
 		return "", 0, errors.New("expected ADDRESS:PORT")
 	}
-	if port, err = strconv.Atoi(number); err != nil || port < 1 || port > 65535 {
-		return "", 0, errors.New("the port must be a number from 1 to 65535")
+	if port, err = strconv.Atoi(number); err != nil || port < 0 || port > 65535 {
+		return "", 0, errors.New("the port must be a number from 0 to 65535")
 	}
 	return host, port, nil
 }

@@ -28,7 +28,7 @@ func TestProxyFlags(t *testing.T) {
 		{Name: "no application", Args: "connect proxy -service a -listen :1", Code: 1, Err: usage("-listen and -service-addr must be used together")},
 		{Name: "a register-id alone", Args: "connect proxy -service a -upstream db:1 -register-id x", Code: 1, Err: usage("-register requires -listen, and -register-id requires -register")},
 		{Name: "a bad upstream", Args: "connect proxy -service a -upstream db", Code: 1, Err: usage("-upstream db: expected NAME:PORT or NAME:ADDRESS:PORT, such as db:5432")},
-		{Name: "a bad port", Args: "connect proxy -service a -listen :x -service-addr :1", Code: 1, Err: usage("-listen :x: the port must be a number from 1 to 65535")},
+		{Name: "a bad port", Args: "connect proxy -service a -listen :x -service-addr :1", Code: 1, Err: usage("-listen :x: the port must be a number from 0 to 65535")},
 		{
 			Name: "no proxy", Args: "connect proxy -sidecar-for db", Code: 1, Responses: found,
 			Err: "No sidecar proxy registered for db on this agent, or the token is not allowed to read it. To register one, add \"connect\": {\"sidecar_service\": {}} to the service definition\n",

@@ -76,7 +76,8 @@ func (b *bootstrapConfig) buildTemplateFields(config jsonObject) *templateFields
 	}
 	f := &templateFields{
 		GRPC:                  GRPC{AgentAddress: b.agentHost, AgentPort: strconv.Itoa(b.agentPort), AgentTLS: b.caPEM != ""},
-		ProxyCluster:          escapeJSONString(b.service),
+		ProxyCluster:          escapeJSONString(b.cluster),
+		NodeName:              escapeJSONString(b.nodeName),
 		ProxyID:               escapeJSONString(b.id),
 		ProxySourceService:    escapeJSONString(b.service),
 		AgentCAPEM:            strings.ReplaceAll(b.caPEM, "\n", `\n`),
@@ -87,12 +88,18 @@ func (b *bootstrapConfig) buildTemplateFields(config jsonObject) *templateFields
 		Token:                 b.token,
 		StaticClustersJSON:    list(resources["clusters"].([]any)[1:]), // skip the agent's cluster
 		StaticListenersJSON:   list(resources["listeners"]),
+		StaticSecretsJSON:     list(resources["secrets"]),
 		StatsSinksJSON:        list(config["stats_sinks"]),
 		StatsConfigJSON:       compactJSON(config["stats_config"]),
 		TracingConfigJSON:     b.stringSetting(tracingKey),
-		StatsFlushInterval:    b.stringSetting("envoy_stats_flush_interval"),
+		StatsFlushInterval:    escapeJSONString(b.stringSetting(flushIntervalKey)),
 		Datacenter:            b.datacenter,
-		PrometheusScrapePath:  "/metrics",
+		PrometheusScrapePath:  b.prometheus.scrapePath,
+		PrometheusBackendPort: b.prometheus.backendPort,
+		PrometheusCAFile:      b.prometheus.caFile,
+		PrometheusCAPath:      b.prometheus.caDir,
+		PrometheusCertFile:    b.prometheus.certFile,
+		PrometheusKeyFile:     b.prometheus.keyFile,
 	}
 	if b.agentSocket != "" {
 		f.GRPC = GRPC{AgentSocket: b.agentSocket, AgentTLS: b.caPEM != ""}
@@ -100,7 +107,7 @@ func (b *bootstrapConfig) buildTemplateFields(config jsonObject) *templateFields
 	return f
 }
 
-// escapeJSONString escapes text for use inside a JSON string, so that a name in a registration cannot inject
+// escapeJSONString escapes text for use inside a JSON string, so that a value in a registration cannot inject
 // configuration.
 func escapeJSONString(text string) string {
 	quoted := compactJSON(text)
