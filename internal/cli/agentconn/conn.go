@@ -184,6 +184,13 @@ func (c *Conn) Transport() client.SendFunc {
 	}
 }
 
+// LocalTransport is like Transport but ignores the datacenter and stale settings.
+func (c *Conn) LocalTransport() client.SendFunc {
+	local := *c
+	local.options = api.QueryOptions{}
+	return local.Transport()
+}
+
 // Do sends a request for path, which is not percent-encoded, with query and the parameters of the settings. A token or
 // datacenter in query takes precedence. It returns the response whatever its status. Client must have been called.
 func (c *Conn) Do(ctx context.Context, method, path string, query url.Values, body []byte) (*http.Response, error) {

@@ -96,6 +96,19 @@ func TestPeerUpstream(t *testing.T) {
 	})
 }
 
+func TestUpstreamDatacenter(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newPopulatedFake(t)
+		f.set("/v1/discovery-chain/api compile-dc=dc2", chain("api"))
+		f.set(registrationPath, registration(`{"DestinationName":"api"},{"DestinationName":"api","Datacenter":"dc3"}`))
+		w := startWatcher(t, proxycfg.Config{API: client.New(f), ID: "web-proxy", UpstreamDatacenter: "dc2"})
+		defer w.stop()
+		if all := w.snapshot().Upstreams; all[0].Datacenter != "dc2" || all[0].Chain == nil || all[1].Datacenter != "dc3" {
+			t.Errorf("got %+v and %+v, want a chain for dc2 and an upstream in dc3", all[0], all[1])
+		}
+	})
+}
+
 func TestPreparedQuery(t *testing.T) {
 	withWatcher(t, func(t *testing.T, f *fakeAgent, w *runningWatcher) {
 		const path = "/v1/query/near/execute dc=dc2"

@@ -102,6 +102,9 @@ func (w *Watcher) buildUpstream(ctx context.Context, s *Snapshot, id upstreamID,
 	datacenter := s.Datacenter
 	u := &Upstream{UpstreamSettings: *settings, Endpoints: map[string]*Endpoints{}, Gateways: map[string]*Endpoints{}}
 	u.DestinationType = cmp.Or(u.DestinationType, api.UpstreamTypeService)
+	if u.DestinationPeer == "" {
+		u.Datacenter = cmp.Or(u.Datacenter, w.c.UpstreamDatacenter)
+	}
 	var err error
 	switch {
 	case u.DestinationType == api.UpstreamTypePreparedQuery:

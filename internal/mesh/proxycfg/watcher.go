@@ -33,6 +33,8 @@ type Config struct {
 	Node string
 	// Registration is used for a proxy that is not registered at the agent. It must not be modified.
 	Registration *Registration
+	// UpstreamDatacenter, if set, is the datacenter of upstreams that specify neither a datacenter nor a peer.
+	UpstreamDatacenter string
 	// L4Only omits all L7 configuration, for a proxy that does not parse HTTP: chains have no routers or splitters.
 	L4Only bool
 	// Cache shares queries with other Watchers that have the same API and token. If it is nil, the Watcher shares none.

@@ -1,6 +1,7 @@
 package connect
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"log/slog"
@@ -58,7 +59,10 @@ envoy". With -register, the gateway is registered with the agent until the
 command exits.
 
 With -service, the proxy runs without a registration. This is useful for
-reaching a service from a workstation.`,
+reaching a service from a workstation.
+
+-datacenter applies to upstreams that do not specify one. Upstream instances are
+always read from any server, as with -stale.`,
 		Example: `ctl connect proxy -sidecar-for web
 ctl connect proxy -service me -upstream db:5432   # db at 127.0.0.1:5432
 ctl connect proxy -service db -service-addr 127.0.0.1:5432 -listen :21000
@@ -71,7 +75,8 @@ ctl connect proxy -gateway=mesh -register -address 10.0.0.7:8443`,
 	flags.StringVar(&o.proxyID, "proxy-id", "", "run the registered proxy with this `ID`; default $"+proxyIDEnv)
 	flags.StringVar(&o.service, "service", "", "`NAME` of the service to run an unregistered proxy for, or of "+
 		"the gateway to register with -gateway -register")
-	flags.StringArrayVar(&o.upstreams, "upstream", nil, "with -service: expose an upstream on a local port, as `NAME:PORT`; can be repeated")
+	flags.StringArrayVar(&o.upstreams, "upstream", nil, "with -service: expose an upstream on a local port, as `NAME:PORT`; use "+
+		"NAME.query for a prepared query; can be repeated")
 	flags.StringVar(&o.listen, "listen", "", "with -service: listen for inbound mesh connections on `ADDRESS:PORT`")
 	flags.StringVar(&o.serviceAddr, "service-addr", "", "with -listen: forward inbound connections to the application at `ADDRESS:PORT`")
 	flags.BoolVar(&o.register, "register", false, "with -listen or -gateway: register the proxy with the agent until the command exits")
@@ -81,7 +86,7 @@ ctl connect proxy -gateway=mesh -register -address 10.0.0.7:8443`,
 	flags.StringVar(&o.logLevel, "log-level", "INFO", "log `LEVEL`: trace, debug, info, warn or error")
 	flags.BoolVar(&o.logJSON, "log-json", false, "write logs as JSON")
 	flags.StringVar(&o.pprofAddr, "pprof-addr", "", "serve pprof profiles on `ADDRESS:PORT`")
-	o.conn = f.Connect(cmd)
+	o.conn = f.ConnectServer(cmd)
 	return cmd
 }
 
@@ -122,7 +127,14 @@ func (o *proxyOptions) run(cmd *cobra.Command) error {
 		}
 		running.Go(func() { r.heartbeatThenDeregister(ctx) })
 	}
-	w := proxycfg.New(proxycfg.Config{API: client.New(o.conn.Transport()), ID: id, Registration: registration, L4Only: true, Logger: log})
+	w := proxycfg.New(proxycfg.Config{
+		API:                client.New(o.conn.LocalTransport()),
+		ID:                 id,
+		Registration:       registration,
+		UpstreamDatacenter: o.conn.QueryOptions(ctx).Datacenter,
+		L4Only:             true,
+		Logger:             log,
+	})
 	running.Go(func() { _ = w.Run(ctx) }) // never fails
 	err = proxy.New(proxy.Config{State: &w.State, RequestService: w.RequestService, Logger: log}).Run(ctx)
 	running.Wait()
@@ -131,11 +143,10 @@ func (o *proxyOptions) run(cmd *cobra.Command) error {
 
 func (o *proxyOptions) applyEnvDefaults() {
 	o.gateway.register, o.gateway.service = o.register, o.service
-	if o.sidecarFor != "" || o.proxyID != "" || o.service != "" && o.gateway.kind == "" {
-		return
+	if o.proxyID == "" {
+		o.proxyID, _ = o.f.LookupEnv(proxyIDEnv)
 	}
-	o.proxyID, _ = o.f.LookupEnv(proxyIDEnv)
-	if o.gateway.kind == "" {
+	if o.sidecarFor == "" {
 		o.sidecarFor, _ = o.f.LookupEnv(sidecarForEnv)
 	}
 }
@@ -193,26 +204,20 @@ func (o *proxyOptions) adHocProxyFromFlags(cmd *cobra.Command) (*proxycfg.Regist
 	default:
 		return nil, nil
 	}
-	selected := 0
-	for _, name := range []string{o.sidecarFor, o.proxyID, o.service} {
-		if name != "" {
-			selected++
-		}
-	}
+	registered := o.sidecarFor != "" || o.proxyID != ""
 	switch {
-	case selected != 1:
-		return nil, cli.Usagef(cmd, "exactly one of -sidecar-for, -proxy-id, -service or -gateway is required")
-	case o.service == "" && (others || o.register):
-		return nil, cli.Usagef(cmd, "-upstream, -listen, -service-addr and -register require -service; without it, these "+
-			"settings come from the existing registration")
-	case o.service == "":
+	case !registered && o.service == "":
+		return nil, cli.Usagef(cmd, "one of -sidecar-for, -proxy-id, -service or -gateway is required")
+	case o.register && (registered || o.listen == ""):
+		return nil, cli.Usagef(cmd, "-register requires -service and -listen, without -sidecar-for or -proxy-id")
+	case registered:
+		if others || o.service != "" {
+			warnf(o.f, "-service, -upstream, -listen and -service-addr are ignored for the registered proxy %s",
+				cmp.Or(o.proxyID, "of "+o.sidecarFor))
+		}
 		return nil, nil
-	case (o.listen == "") != (o.serviceAddr == ""):
-		return nil, cli.Usagef(cmd, "-listen and -service-addr must be used together")
-	case o.listen == "" && len(o.upstreams) == 0:
-		return nil, cli.Usagef(cmd, "-service requires -upstream, or -listen and -service-addr")
-	case o.register && o.listen == "", o.registerID != "" && !o.register:
-		return nil, cli.Usagef(cmd, "-register requires -listen, and -register-id requires -register")
+	case o.listen != "" && o.serviceAddr == "":
+		return nil, cli.Usagef(cmd, "-listen requires -service-addr")
 	}
 	name := o.service + "-proxy"
 	r := &proxycfg.Registration{ID: name, Service: name, Kind: api.KindConnectProxy}
@@ -225,24 +230,37 @@ func (o *proxyOptions) adHocProxyFromFlags(cmd *cobra.Command) (*proxycfg.Regist
 		if err != nil {
 			return nil, cli.Usagef(cmd, "-listen %s: %v", o.listen, err)
 		}
-		if _, _, err := parseListenAddress(o.serviceAddr); err != nil {
-			return nil, cli.Usagef(cmd, "-service-addr %s: %v", o.serviceAddr, err)
-		}
 		r.Address, r.Port = host, port
 		r.Proxy.Config["local_service_address"] = o.serviceAddr
 	}
 	for _, text := range o.upstreams {
-		name, address, _ := strings.Cut(text, ":")
-		if !strings.Contains(address, ":") {
-			address = ":" + address
+		u, ok := parseUpstreamFlag(text)
+		if !ok {
+			return nil, cli.Usagef(cmd, "-upstream %s: expected NAME[.service|.query]:[ADDRESS:]PORT, such as db:5432", text)
 		}
-		host, port, err := parseListenAddress(address)
-		if err != nil || name == "" {
-			return nil, cli.Usagef(cmd, "-upstream %s: expected NAME:PORT or NAME:ADDRESS:PORT, such as db:5432", text)
-		}
-		r.Proxy.Upstreams = append(r.Proxy.Upstreams, proxycfg.UpstreamSettings{DestinationName: name, LocalBindAddress: host, LocalBindPort: port})
+		r.Proxy.Upstreams = append(r.Proxy.Upstreams, u)
 	}
 	return r, nil
+}
+
+// parseUpstreamFlag parses a value of -upstream.
+func parseUpstreamFlag(text string) (u proxycfg.UpstreamSettings, ok bool) {
+	name, address, _ := strings.Cut(text, ":")
+	if !strings.Contains(address, ":") {
+		address = ":" + address
+	}
+	name, kind, _ := strings.Cut(name, ".")
+	switch kind {
+	case "", "service":
+	case "query":
+		u.DestinationType = api.UpstreamTypePreparedQuery
+	default:
+		return u, false
+	}
+	var err error
+	u.DestinationName = name
+	u.LocalBindAddress, u.LocalBindPort, err = parseListenAddress(address)
+	return u, err == nil && name != ""
 }
 
 // parseListenAddress parses ADDRESS:PORT, where ADDRESS may be empty and PORT may be 0.

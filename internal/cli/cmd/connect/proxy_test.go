@@ -2,6 +2,7 @@ package connect
 
 import (
 	"context"
+	"fmt"
 	"log/slog"
 	"net/http"
 	"testing"
@@ -21,13 +22,13 @@ func TestProxyFlags(t *testing.T) {
 		return text + "\n\nUsage: ctl connect proxy [options]\nRun `ctl connect proxy -h` for examples and flags.\n"
 	}
 	clitest.Check(t, NewCommand, []clitest.Case{
-		{Name: "nothing selected", Args: "connect proxy", Code: 1, Err: usage("exactly one of -sidecar-for, -proxy-id, -service or -gateway is required")},
-		{Name: "two selected", Args: "connect proxy -sidecar-for a -service b", Code: 1, Err: usage("exactly one of -sidecar-for, -proxy-id, -service or -gateway is required")},
-		{Name: "settings of a registered proxy", Args: "connect proxy -proxy-id a -upstream db:1", Code: 1, Err: usage("-upstream, -listen, -service-addr and -register require -service; without it, these settings come from the existing registration")},
-		{Name: "nothing to do", Args: "connect proxy -service a", Code: 1, Err: usage("-service requires -upstream, or -listen and -service-addr")},
-		{Name: "no application", Args: "connect proxy -service a -listen :1", Code: 1, Err: usage("-listen and -service-addr must be used together")},
-		{Name: "a register-id alone", Args: "connect proxy -service a -upstream db:1 -register-id x", Code: 1, Err: usage("-register requires -listen, and -register-id requires -register")},
-		{Name: "a bad upstream", Args: "connect proxy -service a -upstream db", Code: 1, Err: usage("-upstream db: expected NAME:PORT or NAME:ADDRESS:PORT, such as db:5432")},
+		{Name: "nothing selected", Args: "connect proxy", Code: 1, Err: usage("one of -sidecar-for, -proxy-id, -service or -gateway is required")},
+		{
+			Name: "a sidecar takes precedence", Args: "connect proxy -sidecar-for db -service b -datacenter dc2 -stale", Code: 1, Responses: found,
+			Err: "Warning: -service, -upstream, -listen and -service-addr are ignored for the registered proxy of db\nNo sidecar",
+		},
+		{Name: "nothing to register", Args: "connect proxy -service a -register", Code: 1, Err: "-register requires -service and -listen"},
+		{Name: "no application", Args: "connect proxy -service a -listen :1", Code: 1, Err: usage("-listen requires -service-addr")},
 		{Name: "a bad port", Args: "connect proxy -service a -listen :x -service-addr :1", Code: 1, Err: usage("-listen :x: the port must be a number from 0 to 65535")},
 		{
 			Name: "no proxy", Args: "connect proxy -sidecar-for db", Code: 1, Responses: found,
@@ -38,6 +39,25 @@ func TestProxyFlags(t *testing.T) {
 			Err: "More than one sidecar proxy registered for web. Start the proxy with -proxy-id and one of the following IDs: a, b\n",
 		},
 	})
+}
+
+func TestParseUpstreamFlag(t *testing.T) {
+	for text, want := range map[string]string{
+		"db:1":                   " db :1",
+		"db.service:127.0.0.2:0": " db 127.0.0.2:0",
+		"near.query:2":           "prepared_query near :2",
+		"db":                     "invalid",
+		"db.other:1":             "invalid",
+		":1":                     "invalid",
+	} {
+		got := "invalid"
+		if u, ok := parseUpstreamFlag(text); ok {
+			got = fmt.Sprintf("%s %s %s:%d", u.DestinationType, u.DestinationName, u.LocalBindAddress, u.LocalBindPort)
+		}
+		if got != want {
+			t.Errorf("%s: got %q, want %q", text, got, want)
+		}
+	}
 }
 
 // hangingTransport simulates an agent that never responds.
