@@ -7,8 +7,7 @@ import (
 )
 
 // unimplementedConsulCommands lists Consul commands that ctl does not have, one entry per command group.
-const unimplementedConsulCommands = `connect expose
-connect redirect-traffic
+const unimplementedConsulCommands = `connect redirect-traffic
 resource
 `
 

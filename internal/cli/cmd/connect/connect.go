@@ -33,6 +33,7 @@ ctl connect ca rotate`,
 		newEnvoyCommand(f),
 		newProxyCommand(f),
 		newGRPCCommand(f),
+		newExposeCommand(f),
 	)
 }
 
