@@ -1,14 +1,14 @@
 #!/usr/bin/env bash
 # usage: scripts/test-deps.sh [PACKAGE...]      installs the tools that integration tests use, plus any given Debian
 # packages. Without root, it only lists what is missing.
-# ip, bridge and tc isolate servers in network namespaces, in which nft redirects connections; strace delays a disk; dig
+# ip, bridge and tc isolate servers in network namespaces, in which nft and iptables redirect connections; strace delays a disk; dig
 # queries DNS; openssl checks certificates; tmux hosts the dashboard; zsh and fish test completion; shellcheck
 # checks these scripts. MariaDB, PostgreSQL, Patroni, HAProxy, dnsmasq, Prometheus and Chromium are used with agents;
 # their services are not started. etcd is a benchmark baseline. hugo builds the documentation site.
 # Examples in the help use jq. node drives Chromium in the web UI tests, and npm installs its packages.
 set -euo pipefail
 [ "$(uname -s)" = Linux ] || exit 0
-declare -A package=([dig]=dnsutils [ip]=iproute2 [bridge]=iproute2 [tc]=iproute2 [nft]=nftables [git]=git [jq]=jq [openssl]=openssl [shellcheck]=shellcheck [strace]=strace [tmux]=tmux [zsh]=zsh [fish]=fish
+declare -A package=([dig]=dnsutils [ip]=iproute2 [bridge]=iproute2 [tc]=iproute2 [nft]=nftables [iptables]=iptables [git]=git [jq]=jq [openssl]=openssl [shellcheck]=shellcheck [strace]=strace [tmux]=tmux [zsh]=zsh [fish]=fish
   [mariadbd]=mariadb-server [mariadb]=mariadb-client [pg_ctlcluster]=postgresql [patroni]='patroni python3-consul' [haproxy]=haproxy [dnsmasq]=dnsmasq-base [chromium]=chromium
   [node]=nodejs [npm]=npm [hugo]=hugo [etcd]=etcd-server [prometheus]=prometheus)
 missing=()

@@ -7,8 +7,7 @@ import (
 )
 
 // unimplementedConsulCommands lists Consul commands that ctl does not have, one entry per command group.
-const unimplementedConsulCommands = `connect redirect-traffic
-resource
+const unimplementedConsulCommands = `resource
 `
 
 // isUnimplementedConsulCommand reports whether Consul has a command of this name below parent.

@@ -90,6 +90,7 @@ var skippedExamples = map[string]string{
 	"ctl connect envoy -sidecar-for web -- --log-level debug":                       "the same",
 	"ctl connect envoy -sidecar-for web -bootstrap > web.json && envoy -c web.json": "the same",
 	"ctl connect envoy -gateway=mesh -register -address 10.0.0.7:8443":              "the same",
+	"ctl connect redirect-traffic -proxy-uid 1234 -proxy-id web-sidecar-proxy":      "changes the host's firewall; TestIntegrationRedirectTraffic runs it",
 	"ctl connect proxy -sidecar-for web":                                            "runs until it is stopped; the script connect/proxy runs it",
 	"ctl connect proxy -gateway=mesh -register -address 10.0.0.7:8443":              "the same",
 	"ctl connect proxy -service me -upstream db:5432   # db at 127.0.0.1:5432":      "the same",

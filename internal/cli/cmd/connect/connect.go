@@ -1,5 +1,6 @@
 // Package connect implements the service mesh commands: connect ca manages the cluster's CA, connect envoy starts Envoy
 // as a proxy, connect proxy runs the built-in proxy, and connect grpc connects gRPC applications without a proxy.
+// connect expose and connect redirect-traffic route traffic into the mesh.
 //
 // Messages and exit codes match Consul's CLI, which has no rotate command.
 package connect
@@ -34,6 +35,7 @@ ctl connect ca rotate`,
 		newProxyCommand(f),
 		newGRPCCommand(f),
 		newExposeCommand(f),
+		newRedirectTrafficCommand(f),
 	)
 }
 
