@@ -27,6 +27,7 @@ intentions  go test ./internal/state/intention -count=1 -timeout=1h -run Model -
 keys        go test ./internal/test/e2e/keys -count=20 -timeout=1h -within=1s -v    # KV expiry and history under faults (requires an idle host)
 patroni     go test ./internal/test/compat/apps -run=TestIntegrationPatroni -count=1 -timeout=2h -v -failovers=30    # 30 failovers of a PostgreSQL cluster managed by Patroni
 migrate     go test ./internal/test/e2e/migrate -count=1 -timeout=1h -v -consul=consul    # live migration from a Consul cluster under load (requires consul in PATH)
+nomad       go test ./internal/test/compat/nomad -count=1 -timeout=30m -v -nomad=nomad    # a Nomad job with services, a sidecar and gateways (requires nomad in PATH and root on Debian)
 containers  go test ./internal/test/e2e/container -count=1 -timeout=30m -v -docker    # container image (requires Docker, Docker Compose 2 and root on Linux)
 packages    ./scripts/packages.sh                             # deb, rpm and apk packages in clean chroots with systemd and OpenRC (requires root on Debian)
 grpc        go test ./internal/test/compat/apps -run=TestIntegrationGRPC -count=1 -v -languages    # proxyless gRPC between Go, Python and JavaScript applications
@@ -45,6 +46,7 @@ if [ -z "$command" ]; then
 fi
 case $1 in
   grpc) ./scripts/test-deps.sh python3-grpcio ;;
+  nomad) ./scripts/test-deps.sh containernetworking-plugins ;;
   containers) command -v dockerd >/dev/null || ./scripts/test-deps.sh docker.io ;;
   packages) ./scripts/test-deps.sh debootstrap rpm ;;
 esac

@@ -111,6 +111,7 @@ var otherPages = map[string]string{
 	"migrate-from-consul.md":       "package e2e/migrate",
 	"monitoring.md":                "TestIntegrationRunbooks",
 	"native-mtls.md":               "script connect/ca",
+	"nomad.md":                     "package compat/nomad",
 	"patroni.md":                   "package compat/apps",
 	"cluster-peering.md":           "script datacenters/peering",
 	"production-checklist.md":      "links to the other pages; make long fleet and growth measure its figures",
