@@ -171,11 +171,6 @@ func (o *envoyOptions) validateFlags(cmd *cobra.Command) error {
 	return cmp.Or(o.gateway.validateFlags(cmd), o.prometheus.validateFlags(cmd))
 }
 
-// warnf prints a warning to stderr.
-func warnf(f *cli.Factory, format string, args ...any) {
-	fmt.Fprintf(f.Streams.Err, "Warning: "+format+"\n", args...)
-}
-
 // registerOrFindProxyID returns the proxy's ID, first registering the gateway if -register is set.
 func (o *envoyOptions) registerOrFindProxyID(cmd *cobra.Command, client *api.Client) (string, error) {
 	g := &o.gateway
@@ -184,7 +179,7 @@ func (o *envoyOptions) registerOrFindProxyID(cmd *cobra.Command, client *api.Cli
 		if err := g.checkAddressIsLocal(); err != nil {
 			return "", err
 		}
-		g.warnIfServersCannotBeExposed(o.f, client)
+		g.warnIfServersCannotBeExposed(cmd, client)
 		r := g.buildRegistration(o.proxyID)
 		if r.Kind != api.ServiceKindAPIGateway { // it has no port that is always open
 			r.Check = g.newTCPCheck(r)
@@ -225,7 +220,7 @@ func (o *envoyOptions) buildBootstrapConfig(cmd *cobra.Command, client *api.Clie
 		datacenter:         service.Datacenter,
 		token:              o.conn.Token(),
 		adminLog:           cmp.Or(o.adminLog, os.DevNull),
-		readyAddr:          o.readinessAddress(),
+		readyAddr:          o.readinessAddress(cmd),
 		prometheus:         o.prometheus,
 		omitDeprecatedTags: o.omitDeprecatedTags,
 		lookupEnv:          o.f.LookupEnv,
@@ -234,13 +229,13 @@ func (o *envoyOptions) buildBootstrapConfig(cmd *cobra.Command, client *api.Clie
 		b.settings = service.Proxy.Config
 	}
 	if b.stringSetting(telemetryCollectorKey) != "" {
-		warnf(o.f, "%s is not supported and was ignored", telemetryCollectorKey)
+		cli.Warnf(cmd, "%s is not supported and was ignored", telemetryCollectorKey)
 	}
 	if b.adminHost, b.adminPort, err = resolveToIPAndPort(o.adminBind); err != nil {
 		return nil, cli.Failf("-admin-bind: %w", err)
 	}
 	log.Debug("determining xDS address", "flag", o.grpcAddr)
-	if err := o.configureXDSConnection(b, client); err != nil {
+	if err := o.configureXDSConnection(cmd, b, client); err != nil {
 		return nil, err
 	}
 	log.Debug("generating bootstrap configuration", "service", b.service, "xds_tls", b.caPEM != "")
@@ -263,12 +258,12 @@ func (o *envoyOptions) envoyClusterName(proxy *api.AgentService) string {
 
 // readinessAddress returns the address of the readiness endpoint, or "". An ingress gateway always has one for its
 // health check, because traffic arrives on other ports.
-func (o *envoyOptions) readinessAddress() string {
+func (o *envoyOptions) readinessAddress(cmd *cobra.Command) string {
 	if o.readyHost != "" && o.readyPort != 0 {
 		return net.JoinHostPort(o.readyHost, strconv.Itoa(o.readyPort))
 	}
 	if o.readyHost != "" || o.readyPort != 0 {
-		warnf(o.f, "-envoy-ready-bind-address and -envoy-ready-bind-port have no effect unless both are set")
+		cli.Warnf(cmd, "-envoy-ready-bind-address and -envoy-ready-bind-port have no effect unless both are set")
 	}
 	if o.gateway.kind == "ingress" {
 		return o.gateway.dialAddress()
@@ -309,7 +304,7 @@ func readCACerts(file, dir string) (string, error) {
 }
 
 // configureXDSConnection sets the agent's xDS address in b and, for TLS, how Envoy verifies the agent's certificate.
-func (o *envoyOptions) configureXDSConnection(b *bootstrapConfig, client *api.Client) error {
+func (o *envoyOptions) configureXDSConnection(cmd *cobra.Command, b *bootstrapConfig, client *api.Client) error {
 	explained, err := o.conn.Explain()
 	if err != nil {
 		return err
@@ -325,7 +320,7 @@ func (o *envoyOptions) configureXDSConnection(b *bootstrapConfig, client *api.Cl
 	}
 	address := o.grpcAddr
 	if address == "" {
-		if address, err = o.discoverXDSAddress(client, caPEM != ""); err != nil {
+		if address, err = o.discoverXDSAddress(cmd, client, caPEM != ""); err != nil {
 			return err
 		}
 	}
@@ -338,7 +333,7 @@ func (o *envoyOptions) configureXDSConnection(b *bootstrapConfig, client *api.Cl
 	}
 	if !useTLS {
 		if haveGRPCCA {
-			warnf(o.f, "Envoy connects to %s without TLS; to use the gRPC CA, set -grpc-addr to an https:// address", address)
+			cli.Warnf(cmd, "Envoy connects to %s without TLS; to use the gRPC CA, set -grpc-addr to an https:// address", address)
 		}
 		return nil
 	}
@@ -368,12 +363,12 @@ const defaultGRPCPort = "8502"
 
 // discoverXDSAddress returns the agent's xDS address in the form of -grpc-addr. It prefers the plaintext port unless a
 // CA is configured.
-func (o *envoyOptions) discoverXDSAddress(client *api.Client, haveCA bool) (string, error) {
+func (o *envoyOptions) discoverXDSAddress(cmd *cobra.Command, client *api.Client, haveCA bool) (string, error) {
 	host := localAgentHost(o.conn.Address())
 	fallback := net.JoinHostPort(host, defaultGRPCPort)
 	self, err := client.Agent().Self()
 	if statusErr, ok := errors.AsType[api.StatusError](err); ok && statusErr.Code == http.StatusForbidden {
-		warnf(o.f, "assuming xDS address %s; set -grpc-addr, or grant the token agent:read to discover the port", fallback)
+		cli.Warnf(cmd, "assuming xDS address %s; set -grpc-addr, or grant the token agent:read to discover the port", fallback)
 		return fallback, nil
 	}
 	if err != nil {
@@ -391,7 +386,7 @@ func (o *envoyOptions) discoverXDSAddress(client *api.Client, haveCA bool) (stri
 	case plain > 0:
 		return net.JoinHostPort(host, strconv.Itoa(int(plain))), nil
 	}
-	warnf(o.f, "assuming xDS address %s, but the agent's xDS server is disabled; set ports.grpc and restart the agent", fallback)
+	cli.Warnf(cmd, "assuming xDS address %s, but the agent's xDS server is disabled; set ports.grpc and restart the agent", fallback)
 	return fallback, nil
 }
 

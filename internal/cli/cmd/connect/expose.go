@@ -14,7 +14,6 @@ import (
 
 // exposeOptions are the flags of connect expose.
 type exposeOptions struct {
-	f      *cli.Factory
 	conn   *cli.Conn
 	change *cli.Change
 
@@ -25,7 +24,7 @@ type exposeOptions struct {
 }
 
 func newExposeCommand(f *cli.Factory) *cobra.Command {
-	o := &exposeOptions{f: f}
+	o := &exposeOptions{}
 	cmd := &cobra.Command{
 		Use:   "expose [options]",
 		Short: "Expose a service through an ingress gateway",
@@ -36,7 +35,7 @@ and the listener are created if they do not exist.
 An existing intention that denies this traffic is changed to allow it. An
 intention with L7 permissions is left unchanged.`,
 		Example: "ctl connect expose -service mysql -ingress-gateway front -port 3306",
-		Args:    cli.NoArguments,
+		Args:    cli.IgnoreArguments,
 		RunE:    func(cmd *cobra.Command, _ []string) error { return o.run(cmd) },
 	}
 	flags := cmd.Flags()
@@ -71,7 +70,7 @@ func (o *exposeOptions) run(cmd *cobra.Command) error {
 	if err := o.updateGateway(cmd.Context(), client); err != nil {
 		return err
 	}
-	return o.allowTraffic(cmd.Context(), client)
+	return o.allowTraffic(cmd, client)
 }
 
 // updateGateway adds the service to the gateway's config entry. It retries if the entry changes concurrently.
@@ -121,7 +120,8 @@ func (o *exposeOptions) addService(entry *api.IngressGatewayConfigEntry) (existe
 }
 
 // allowTraffic makes sure that an intention allows traffic from the gateway to the service.
-func (o *exposeOptions) allowTraffic(ctx context.Context, client *api.Client) error {
+func (o *exposeOptions) allowTraffic(cmd *cobra.Command, client *api.Client) error {
+	ctx := cmd.Context()
 	old, _, err := client.Connect().IntentionGetExact(o.gateway, o.service, o.conn.QueryOptions(ctx))
 	if err != nil {
 		return cli.Failf("Error looking up existing intention: %w", err)
@@ -139,7 +139,7 @@ func (o *exposeOptions) allowTraffic(ctx context.Context, client *api.Client) er
 		return cli.Failf("Error upserting intention: %w", err)
 	}
 	if old != nil {
-		warnf(o.f, "replaced an intention that denied traffic from %s to %s", o.gateway, o.service)
+		cli.Warnf(cmd, "replaced an intention that denied traffic from %s to %s", o.gateway, o.service)
 	}
 	return o.change.Printf("Successfully set up intention for %q -> %q", o.gateway, o.service)
 }

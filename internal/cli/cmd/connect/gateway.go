@@ -145,12 +145,12 @@ func (g *gatewayOptions) buildRegistration(id string) *api.AgentServiceRegistrat
 }
 
 // warnIfServersCannotBeExposed warns about -expose-servers, unless the agent is known to be Consul.
-func (g *gatewayOptions) warnIfServersCannotBeExposed(f *cli.Factory, client *api.Client) {
+func (g *gatewayOptions) warnIfServersCannotBeExposed(cmd *cobra.Command, client *api.Client) {
 	if !g.exposeServers {
 		return
 	}
 	if self, err := client.Agent().Self(); err != nil || self["Config"]["CtlVersion"] != nil {
-		warnf(f, "-expose-servers has no effect with ctl servers; connect the servers directly, or use cluster peering")
+		cli.Warnf(cmd, "-expose-servers has no effect with ctl servers; connect the servers directly, or use cluster peering")
 	}
 }
 

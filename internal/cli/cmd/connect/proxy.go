@@ -100,7 +100,7 @@ func (o *proxyOptions) run(cmd *cobra.Command) error {
 	if err != nil {
 		return err
 	}
-	id, service, err := o.resolveProxyRegistration(consul, registration)
+	id, service, err := o.resolveProxyRegistration(cmd, consul, registration)
 	if err != nil {
 		return err
 	}
@@ -153,10 +153,12 @@ func (o *proxyOptions) applyEnvDefaults() {
 
 // resolveProxyRegistration returns the proxy's ID and, with -register, the registration to maintain while the command
 // runs.
-func (o *proxyOptions) resolveProxyRegistration(consul *consulapi.Client, unregistered *proxycfg.Registration) (id string, service *consulapi.AgentServiceRegistration, err error) {
+func (o *proxyOptions) resolveProxyRegistration(
+	cmd *cobra.Command, consul *consulapi.Client, unregistered *proxycfg.Registration,
+) (id string, service *consulapi.AgentServiceRegistration, err error) {
 	switch {
 	case o.gateway.kind != "" && o.register:
-		o.gateway.warnIfServersCannotBeExposed(o.f, consul)
+		o.gateway.warnIfServersCannotBeExposed(cmd, consul)
 		service = o.gateway.buildRegistration(o.proxyID)
 	case o.register:
 		service = &consulapi.AgentServiceRegistration{
@@ -212,7 +214,7 @@ func (o *proxyOptions) adHocProxyFromFlags(cmd *cobra.Command) (*proxycfg.Regist
 		return nil, cli.Usagef(cmd, "-register requires -service and -listen, without -sidecar-for or -proxy-id")
 	case registered:
 		if others || o.service != "" {
-			warnf(o.f, "-service, -upstream, -listen and -service-addr are ignored for the registered proxy %s",
+			cli.Warnf(cmd, "-service, -upstream, -listen and -service-addr are ignored for the registered proxy %s",
 				cmp.Or(o.proxyID, "of "+o.sidecarFor))
 		}
 		return nil, nil

@@ -38,7 +38,7 @@ its metrics, exposed paths and exposed checks stay reachable.
 The command requires Linux, iptables and root. It fails if the rules already
 exist. Exclude ports such as SSH before you run it on a host.`,
 		Example: `ctl connect redirect-traffic -proxy-uid 1234 -proxy-id web-sidecar-proxy`,
-		Args:    cli.NoArguments,
+		Args:    cli.IgnoreArguments,
 		RunE:    func(cmd *cobra.Command, _ []string) error { return o.run(cmd) },
 	}
 	flags, r := cmd.Flags(), &o.rules
