@@ -77,13 +77,15 @@ func (e Errors) Error() string {
 	return strings.Join(texts, "; ")
 }
 
-// IsReadOnly reports whether the operation only reads.
+// IsReadOnly reports whether the operation only reads. As in Consul, so does one with an unknown KV verb.
 func (o *Op) IsReadOnly() bool {
 	switch o.Verb {
 	case Get, GetOrEmpty, GetTree, CheckIndex, CheckSession, CheckNotExists:
 		return true
-	default:
+	case Set, CAS, Lock, Unlock, Delete, DeleteCAS, DeleteTree:
 		return o.On == Nothing
+	default:
+		return o.On == Nothing || o.On == Key
 	}
 }
 

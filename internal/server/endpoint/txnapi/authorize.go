@@ -81,6 +81,9 @@ func (p *authorizedTxn) authorizeKVOp(opIndex int) error {
 		}
 		return nil
 	case txn.GetTree:
+		if o.Key == "" { // as in Consul; txn.Op.Validate allows it, because the log may contain such operations
+			return failure.New(failure.Invalid, "Must provide key")
+		}
 		if !authz.AllowAnyBelow(p.auth, authz.Key, o.Key, authz.Read) {
 			p.replaceReadWithNoop(opIndex)
 		}

@@ -140,6 +140,7 @@ func TestResponsesMatchConsul(t *testing.T) {
 		{`[{"KV":{"Verb":"check-index","Key":"t/no","Index":1}}]`, 409, `failed to check index, key "t/no" doesn't exist`},
 		{`[{"KV":{"Verb":"check-not-exists","Key":"t/a"}},{"KV":{"Verb":"delete","Key":"t/no"}}]`, 409, `key "t/a" exists`},
 		{`[{"KV":{"Verb":"check-not-exists","Key":"t/no"}},{"KV":{"Verb":"delete","Key":"t/no"}}]`, 200, `{"Results":[],"Errors":null}`},
+		{`[{"KV":{"Verb":"get-tree"}}]`, 409, "Must provide key"},
 		{`[{"Service":{}}]`, 409, `unknown Service verb ""`},
 		{`[{"KV":{"Verb":"delete-cas","Key":"t/a","Index":1}}]`, 409, `failed to delete key "t/a", index is stale`},
 		{`[{"KV":{"Verb":"delete-cas","Key":"t/no","Index":1}}]`, 200, `{"Results":[],"Errors":null}`},
@@ -290,6 +291,7 @@ func TestTransactionRouting(t *testing.T) {
 		`[{"KV":{"Verb":"get","Key":"a"}}]`:                                 httpapi.Server,
 		`[{"KV":{"Verb":"get","Key":"a"}},{"KV":{"Verb":"set","Key":"a"}}]`: httpapi.Leader,
 		`[{"Node":{"Verb":"get","Node":{"Node":"s1"}}}]`:                    httpapi.Server,
+		`[{"KV":{"Verb":"unknown","Key":"a"}}]`:                             httpapi.Server,
 		`[{"KV":{"Verb":"check-not-exists","Key":"a"}}]`:                    httpapi.Server,
 	} {
 		w := httptest.NewRecorder()
@@ -345,7 +347,7 @@ func TestPermissions(t *testing.T) {
 	if s.index != before {
 		t.Error("something was written")
 	}
-	status, respBody := s.doTxn(`[{"KV":{"Verb":"get","Key":"secret/a"}},{"KV":{"Verb":"get-tree","Key":""}}]`)
+	status, respBody := s.doTxn(`[{"KV":{"Verb":"get","Key":"secret/a"}},{"KV":{"Verb":"get-tree","Key":"s"}},{"KV":{"Verb":"get-tree","Key":"o"}}]`)
 	if status != 200 || strings.Contains(respBody, "secret") || !strings.Contains(respBody, "open/a") || !strings.Contains(respBody, `"ResultsFilteredByACLs":true`) {
 		t.Errorf("read: %d %s", status, respBody)
 	}

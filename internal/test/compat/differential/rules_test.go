@@ -138,13 +138,18 @@ func (r *rule) accepts(requests []*request, d difference) bool {
 	return true
 }
 
-func readRules(t *testing.T) []*rule {
+func readPage(t *testing.T) string {
 	t.Helper()
 	page, err := os.ReadFile(pagePath)
 	if err != nil {
 		t.Fatal(err)
 	}
-	rules, err := parseRules(string(page))
+	return string(page)
+}
+
+func readRules(t *testing.T) []*rule {
+	t.Helper()
+	rules, err := parseRules(readPage(t))
 	if err != nil {
 		t.Fatalf("%s: %v", pagePath, err)
 	}
@@ -154,6 +159,17 @@ func readRules(t *testing.T) []*rule {
 func TestRulesOnPageAreValid(t *testing.T) {
 	if len(readRules(t)) == 0 {
 		t.Errorf("%s has no rules", pagePath)
+	}
+}
+
+func TestCasesOnPageAreUnique(t *testing.T) {
+	seen := map[string]bool{}
+	for line := range strings.Lines(readPage(t)) {
+		name, _, isRow := strings.Cut(line, " | ")
+		if isRow && seen[name] && name != "| Case" && name != "| ---" {
+			t.Errorf("%s has two rows that start with %q", pagePath, name)
+		}
+		seen[name] = true
 	}
 }
 
