@@ -2,10 +2,10 @@ package entry
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
 	"maps"
 	"math"
 	"reflect"
@@ -25,31 +25,48 @@ const MaxDepth = 64
 // Parse decodes an entry that a client sends as JSON. The result is complete after NormalizeAndValidate.
 //
 // Keys are matched ignoring case and underscores. Durations are strings ("5s") or nanoseconds; strings and numbers are
-// interchangeable where the value permits it, and a single value is accepted for a one-element list. Unknown keys are
+// interchangeable where the value permits it, and so are a single value and a one-element list. Unknown keys are
 // rejected unless their value is null, because newer clients send them. Lists never contain nil. An entry is at most
 // MaxDepth levels deep.
 //
 // It fails as BadRequest, with the messages that clients expect.
 func Parse(body []byte) (Entry, error) {
-	d := json.NewDecoder(bytes.NewReader(body))
-	d.UseNumber()
 	var value any
-	err := d.Decode(&value)
-	if err == nil {
-		if _, err = d.Token(); errors.Is(err, io.EOF) {
-			err = nil
-		} else {
-			err = errors.New("unexpected data after the JSON object")
-		}
-	}
 	var e Entry
+	err := decodeFirstValue(body, &value)
+	if _, isList := value.([]any); isList {
+		err = errors.New("'' expected a map, got 'slice'")
+	}
 	if err == nil {
 		e, err = Decode(value)
 	}
-	if err != nil {
-		return nil, failure.Newf(failure.BadRequest, "Request decoding failed: %w", err)
+	return e, wrapDecodingError(err)
+}
+
+// ParseInto decodes a JSON object into the struct that dst points to. It is like Parse, but ignores unknown keys.
+func ParseInto(body []byte, dst any) error {
+	var members map[string]any
+	if err := decodeFirstValue(body, &members); err != nil {
+		return wrapDecodingError(err)
 	}
-	return e, nil
+	d := decoder{depth: 1}
+	d.decodeStruct("", members, reflect.ValueOf(dst).Elem())
+	d.unknown = nil
+	return wrapDecodingError(d.err())
+}
+
+// decodeFirstValue decodes the JSON value at the start of body without rounding its numbers.
+func decodeFirstValue(body []byte, dst any) error {
+	d := json.NewDecoder(bytes.NewReader(body))
+	d.UseNumber()
+	return d.Decode(dst)
+}
+
+func wrapDecodingError(err error) error {
+	if err == nil {
+		return nil
+	}
+	return failure.Newf(failure.BadRequest, "Request decoding failed: %w", err)
 }
 
 // Decode is Parse for a decoded value: an object is a map[string]any or a list with one, and a number a json.Number,
@@ -60,7 +77,7 @@ func Decode(value any) (Entry, error) {
 		return nil, fmt.Errorf("'' expected a map, got '%s'", valueTypeName(value))
 	}
 	var kind any
-	for _, key := range []string{"Kind", "kind"} {
+	for _, key := range []string{"kind", "Kind"} {
 		if v, ok := members[key]; ok {
 			kind = v
 		}
@@ -106,6 +123,11 @@ func (d *decoder) addErrorf(format string, args ...any) {
 
 // decodeValue decodes the non-nil value at path.
 func (d *decoder) decodeValue(path string, src any, dst reflect.Value) {
+	if k := dst.Kind(); k != reflect.Slice && k != reflect.Pointer && k != reflect.Interface {
+		if list, _ := src.([]any); len(list) == 1 && list[0] != nil {
+			src = list[0]
+		}
+	}
 	switch dst.Interface().(type) {
 	case Duration, Nanoseconds:
 		d.decodeDuration(path, src, dst)
@@ -132,7 +154,7 @@ func (d *decoder) decodeValue(path string, src any, dst reflect.Value) {
 	defer func() { d.depth-- }()
 	switch dst.Kind() {
 	case reflect.Struct:
-		members, ok := unwrapSingleBlock(src).(map[string]any)
+		members, ok := src.(map[string]any)
 		if !ok {
 			d.addErrorf("'%s' expected a map, got '%s'", path, valueTypeName(src))
 			return
@@ -152,6 +174,9 @@ func (d *decoder) decodeValue(path string, src any, dst reflect.Value) {
 			d.addErrorf("error decoding '%s': %v", path, err)
 			return
 		}
+		if _, isList := v.([]any); isList {
+			v = unwrapSingletons(v)
+		}
 		dst.Set(reflect.ValueOf(v))
 	default:
 		d.decodeScalar(path, src, dst)
@@ -168,19 +193,25 @@ func (d *decoder) decodeStruct(path string, members map[string]any, dst reflect.
 		}
 		field, ok := fields.byName[normalizeFieldName(key)]
 		switch {
-		case field == ignoredField:
 		case ok && given[field] == "":
 			given[field] = key
 		case ok:
 			unknown = append(unknown, fmt.Errorf("invalid config key %q: duplicate of %q", joinFieldPath(path, key), given[field]))
-		case path != "" || !isResponseOnlyField(normalizeFieldName(key)):
+		case path == "" && isResponseOnlyField(normalizeFieldName(key)):
+			d.decodeValue(key, members[key], reflect.ValueOf(new(float32)).Elem()) // only to check that it is a number
+		default:
 			unknown = append(unknown, &UnknownKeyError{Path: joinFieldPath(path, key), Known: fields.fieldNames()})
 		}
 	}
 	for i, f := range fields.list {
-		if given[i] != "" {
-			d.decodeValue(joinFieldPath(path, f.Name), members[given[i]], dst.FieldByIndex(f.Index))
+		if given[i] == "" {
+			continue
 		}
+		to := dst.FieldByIndex(f.Index)
+		if isComputed(f) {
+			to = reflect.New(f.Type).Elem() // the value is checked and discarded
+		}
+		d.decodeValue(joinFieldPath(path, f.Name), members[given[i]], to)
 	}
 	d.unknown = append(d.unknown, unknown...)
 }
@@ -214,7 +245,7 @@ func (d *decoder) decodeMap(path string, src any, dst reflect.Value) {
 
 func (d *decoder) decodeSlice(path string, src any, dst reflect.Value) {
 	elements, ok := src.([]any)
-	if !ok {
+	if object, isObject := src.(map[string]any); !ok && (!isObject || len(object) > 0) {
 		elements = []any{src}
 	}
 	dst.Set(reflect.MakeSlice(dst.Type(), len(elements), len(elements)))
@@ -279,7 +310,7 @@ func (d *decoder) decodeScalar(path string, src any, dst reflect.Value) {
 		dst.SetBool(b)
 	case reflect.Float32:
 		var f float64
-		if f, err = strconv.ParseFloat(text, 32); err == nil && (math.IsNaN(f) || math.IsInf(f, 0)) {
+		if f, err = strconv.ParseFloat(cmp.Or(text, "0"), 32); err == nil && (math.IsNaN(f) || math.IsInf(f, 0)) {
 			err = errors.New("not a number")
 		}
 		dst.SetFloat(f)
@@ -366,6 +397,22 @@ func unwrapSingleBlock(v any) any {
 	return v
 }
 
+// unwrapSingletons replaces a one-element list in a free-form value with its element, and does the same for the members
+// of objects. Files represent a block as such a list. It modifies v.
+func unwrapSingletons(v any) any {
+	switch v := v.(type) {
+	case []any:
+		if len(v) == 1 && v[0] != nil {
+			return unwrapSingletons(v[0])
+		}
+	case map[string]any:
+		for key, member := range v {
+			v[key] = unwrapSingletons(member)
+		}
+	}
+	return v
+}
+
 // valueTypeName returns the name of a value's type as clients expect it in error messages.
 func valueTypeName(v any) string {
 	switch v.(type) {
@@ -418,20 +465,21 @@ func joinFieldPath(path, key string) string {
 
 func normalizeFieldName(key string) string { return strings.ToLower(strings.ReplaceAll(key, "_", "")) }
 
-// ignoredField is the index of a field that requests may contain but cannot set.
-const ignoredField = -1
+// isComputed reports whether requests can contain a field but cannot set it.
+func isComputed(f reflect.StructField) bool { return f.Tag.Get("entry") == "computed" }
 
-// structFields holds the fields of a struct that requests can set. A field's "entry" tag is "computed" if its value is
-// ignored, or an alias.
+// structFields holds the fields of a struct. A field's "entry" tag is "computed" or an alias.
 type structFields struct {
 	list   []reflect.StructField
 	byName map[string]int // index into list by normalized key
 }
 
-func (f structFields) fieldNames() []string {
-	names := make([]string, len(f.list))
-	for i := range f.list {
-		names[i] = f.list[i].Name
+// fieldNames returns the names of the fields that requests can set.
+func (f structFields) fieldNames() (names []string) {
+	for _, field := range f.list {
+		if !isComputed(field) {
+			names = append(names, field.Name)
+		}
 	}
 	return names
 }
@@ -444,16 +492,11 @@ func cachedStructFields(t reflect.Type) structFields {
 	}
 	f := structFields{byName: map[string]int{}}
 	for _, field := range reflect.VisibleFields(t) {
-		alias := field.Tag.Get("entry")
 		if field.Anonymous {
 			continue
 		}
-		if alias == "computed" {
-			f.byName[normalizeFieldName(field.Name)] = ignoredField
-			continue
-		}
 		f.byName[normalizeFieldName(field.Name)] = len(f.list)
-		if alias != "" {
+		if alias := field.Tag.Get("entry"); alias != "" && !isComputed(field) {
 			f.byName[alias] = len(f.list)
 		}
 		f.list = append(f.list, field)

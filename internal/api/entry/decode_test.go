@@ -17,6 +17,7 @@ func TestParse(t *testing.T) {
 			`{"Kind":"service-resolver","Name":"a","Subsets":{"v1":{},"v2":{"OnlyPassing":true}}}`},
 		{"keys of free form keep their spelling", `{"kind":"proxy-defaults","config":{"envoy_x":1,"Y":null},"meta":{"a_b":"c"}}`,
 			`{"Kind":"proxy-defaults","Name":"global","Config":{"Y":null,"envoy_x":1},"TransparentProxy":{},"MeshGateway":{},"Expose":{},"AccessLogs":{},"Meta":{"a_b":"c"}}`},
+		{"text after the object", `{"Kind":"service-router","Name":"a"} x`, `{"Kind":"service-router","Name":"a","Routes":null}`},
 		{"a status is ignored", `{"Kind":"tcp-route","Name":"a","Status":{"Conditions":[{"Type":"x"}]}}`,
 			`{"Kind":"tcp-route","Name":"a","Parents":null,"Services":null,"Status":{"Conditions":null}}`},
 	} {
@@ -34,7 +35,8 @@ func TestParseErrors(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct{ name, body, want string }{
 		{"a key in two spellings", `{"Kind":"service-defaults","Name":"a","protocol":"tcp","Protocol":"http"}`, `invalid config key "protocol": duplicate of "Protocol"`},
-		{"text after the object", `{"Kind":"service-defaults","Name":"a"} x`, "after the JSON object"},
+		{"a text for an index", `{"Kind":"mesh","CreateIndex":"x"}`, "cannot parse 'CreateIndex'"},
+		{"a number for a computed object", `{"Kind":"tcp-route","Name":"a","Status":1}`, "'Status' expected a map"},
 		{"a list for an object", `{"Kind":"service-defaults","Name":"a","Expose":[1,2]}`, "'Expose' expected a map, got 'slice'"},
 		{"an object for a text", `{"Kind":"service-defaults","Name":{}}`, "'Name' expected type 'string', got unconvertible type 'map[string]interface {}'"},
 		{"a text for a number", `{"Kind":"service-defaults","Name":"a","MaxInboundConnections":"x"}`, "cannot parse 'MaxInboundConnections' as int"},

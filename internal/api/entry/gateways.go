@@ -166,6 +166,15 @@ type Consumer struct {
 	SamenessGroup string `json:",omitempty"`
 }
 
+// SamenessGroup is a kind that clients can list but not write, as in Consul Community Edition.
+type SamenessGroup struct {
+	Head
+	DefaultForFailover bool
+	IncludeLocal       bool
+	Members            []struct{ Partition, Peer string }
+	Tail
+}
+
 // APIGateway is a gateway whose routes are separate entries.
 type APIGateway struct {
 	Head
@@ -321,15 +330,21 @@ type TimeoutFilter struct {
 type HTTPRouteMatch struct {
 	Headers []ValueMatch
 	Method  string
-	Path    ValueMatch
+	Path    PathMatch
 	Query   []ValueMatch
 }
 
-// ValueMatch is a condition for a path, header or parameter. Match is exact, prefix, regex, and more for headers. A
-// path has no name.
+// PathMatch is a condition for a path. Match is exact, prefix or regex.
+type PathMatch struct {
+	Match string
+	Value string
+}
+
+// ValueMatch is a condition for a header or parameter. Match is present, exact or regex, or for headers also prefix or
+// suffix.
 type ValueMatch struct {
 	Match string
-	Name  string `json:",omitempty"`
+	Name  string
 	Value string
 }
 
@@ -403,12 +418,14 @@ type LocalJWKS struct {
 
 // RemoteJWKS is the address from which proxies read the keys.
 type RemoteJWKS struct {
-	URI                 string           `json:",omitempty"`
-	RequestTimeoutMs    int              `json:",omitempty"`
-	CacheDuration       Nanoseconds      `json:",omitempty"`
-	FetchAsynchronously bool             `json:",omitempty"`
-	RetryPolicy         *JWKSRetryPolicy `json:",omitempty"`
-	JWKSCluster         *JWKSCluster     `json:",omitempty"`
+	URI                 string      `json:",omitempty"`
+	RequestTimeoutMs    int         `json:",omitempty"`
+	CacheDuration       Nanoseconds `json:",omitempty"`
+	FetchAsynchronously bool        `json:",omitempty"`
+	// UseSNI has no effect: proxies always send SNI.
+	UseSNI      bool             `json:",omitempty"`
+	RetryPolicy *JWKSRetryPolicy `json:",omitempty"`
+	JWKSCluster *JWKSCluster     `json:",omitempty"`
 }
 
 // JWKSCluster configures the connections to a RemoteJWKS.

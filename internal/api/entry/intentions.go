@@ -19,7 +19,8 @@ type Source struct {
 	Permissions []*Permission `json:",omitempty"`
 	// Precedence and Type are computed. Sources are sorted by descending precedence.
 	Precedence int `entry:"computed"`
-	// The Legacy fields are set only for intentions that were created with an ID.
+	// The Legacy fields are set only for intentions that were created with an ID. A write of the whole entry removes
+	// them, but fails if LegacyMeta is set.
 	LegacyID    string `json:",omitempty" entry:"computed"`
 	Type        string
 	Description string `json:",omitempty"`
@@ -27,7 +28,7 @@ type Source struct {
 	Peer string `json:",omitempty"`
 	// SamenessGroup must be empty, as in Consul Community Edition.
 	SamenessGroup    string            `json:",omitempty"`
-	LegacyMeta       map[string]string `json:",omitempty" entry:"computed"`
+	LegacyMeta       map[string]string `json:",omitempty"`
 	LegacyCreateTime *Time             `json:",omitempty" entry:"computed"`
 	LegacyUpdateTime *Time             `json:",omitempty" entry:"computed"`
 }

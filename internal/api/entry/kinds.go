@@ -34,9 +34,10 @@ const (
 	KindInlineCertificate     = "inline-certificate"
 	KindFileSystemCertificate = "file-system-certificate"
 	KindJWTProvider           = "jwt-provider"
+	KindSamenessGroup         = "sameness-group"
 )
 
-// Kinds returns all kinds in dependency order.
+// Kinds returns all kinds that can be stored, in dependency order.
 func Kinds() []string {
 	return []string{
 		KindMesh, KindProxyDefaults, KindServiceDefaults, KindServiceResolver, KindServiceSplitter, KindServiceRouter,
@@ -138,6 +139,8 @@ func New(kind string) (Entry, error) {
 		return &FileSystemCertificate{Head: head}, nil
 	case KindJWTProvider:
 		return &JWTProvider{Head: head}, nil
+	case KindSamenessGroup:
+		return &SamenessGroup{Head: head}, nil
 	default:
 		return nil, failure.Newf(failure.Invalid, "invalid config entry kind: %s", kind)
 	}

@@ -215,7 +215,7 @@ var knownDifferences = map[string]string{
 	`terminating-gateway {"Name":"gw"}`:                                                                      "depends on another entry",
 	`mesh {"HTTP":{"Incoming":{"RequestNormalization":{}}}}`:                                                 "a key of newer versions",
 	`mesh {"ValidateClusters":true}`:                                                                         "a key of newer versions",
-	`no kind, unknown kind, no JSON {"Kind":"sameness-group","Name":"s"}`:                                    "refused like each unknown kind",
+	`jwt-provider {"JSONWebKeySet":{"Remote":{"URI":"bad uri"}}}`:                                            "package formats checks URLs",
 	`no kind, unknown kind, no JSON {"Kind":"file-system-certificate","Name":"s"}`:                           "a kind of newer versions",
 }
 

@@ -1,6 +1,11 @@
 package entry
 
-import "github.com/ctl-sh/ctl/internal/api"
+import (
+	"reflect"
+	"strings"
+
+	"github.com/ctl-sh/ctl/internal/api"
+)
 
 // ServiceDefaults contains a service's settings, for its own proxies and its downstreams.
 type ServiceDefaults struct {
@@ -84,7 +89,9 @@ type EnvoyExtension struct {
 type ProxyDefaults struct {
 	Head
 	// Config contains free-form settings. "protocol" is the default protocol of all services.
-	Config           map[string]any
+	Config map[string]any
+	// Protocol is accepted and ignored, as in Consul.
+	Protocol         string `json:"-" entry:"computed"`
 	Mode             string `json:",omitempty"`
 	TransparentProxy api.TransparentProxy
 	MutualTLSMode    string `json:",omitempty"`
@@ -96,6 +103,30 @@ type ProxyDefaults struct {
 	// PrioritizeByLocality must be empty, as in Consul Community Edition.
 	PrioritizeByLocality *LocalityPriority `json:",omitempty"`
 	Tail
+}
+
+// DefaultProtocol returns the protocol in Config in lower case, or "". e can be nil.
+func (e *ProxyDefaults) DefaultProtocol() string {
+	if e == nil {
+		return ""
+	}
+	protocol, _ := e.decodeProtocol() // a stored entry can have an invalid value, which counts as none
+	return strings.ToLower(protocol)
+}
+
+// decodeProtocol returns the protocol in Config. Its key is case-insensitive.
+func (e *ProxyDefaults) decodeProtocol() (string, error) {
+	if protocol, ok := e.Config["protocol"].(string); ok {
+		return protocol, nil
+	}
+	var d decoder
+	var protocol string
+	for _, key := range sortedKeys(e.Config) {
+		if strings.EqualFold(key, "protocol") && e.Config[key] != nil {
+			d.decodeValue("protocol", e.Config[key], reflect.ValueOf(&protocol).Elem())
+		}
+	}
+	return protocol, d.err()
 }
 
 // LocalityPriority selects whether proxies prefer nearby instances.

@@ -12,7 +12,7 @@ import (
 
 // NormalizeAndValidate converts an entry from Parse to its stored form and validates it in isolation. It is idempotent.
 //
-// It does not validate subset filters or whether a certificate matches its key; package formats does.
+// It does not validate subset filters, URLs or whether a certificate matches its key; package formats does.
 //
 // It fails as Invalid, with the messages that clients expect, and as PermissionDenied for a BoundAPIGateway.
 func NormalizeAndValidate(e Entry) error {
@@ -39,20 +39,23 @@ const (
 	maxMetaValue = 512
 )
 
-func (t *Tail) validateMeta() error {
+func (t *Tail) validateMeta() error { return errorList(ValidateMeta(t.Meta)).err() }
+
+// ValidateMeta returns an error for each limit that the metadata of an entry or intention exceeds.
+func ValidateMeta(meta map[string]string) []error {
 	var errs errorList
-	if len(t.Meta) > maxMeta {
+	if len(meta) > maxMeta {
 		errs.addf("Meta exceeds maximum element count %d", maxMeta)
 	}
-	for _, key := range sortedKeys(t.Meta) {
+	for _, key := range sortedKeys(meta) {
 		if len(key) > maxMetaKey {
 			errs.addf("Meta key %q exceeds maximum length %d", key, maxMetaKey)
 		}
-		if len(t.Meta[key]) > maxMetaValue {
+		if len(meta[key]) > maxMetaValue {
 			errs.addf("Meta value for key %q exceeds maximum length %d", key, maxMetaValue)
 		}
 	}
-	return errs.err()
+	return errs
 }
 
 // errorList is a list of errors, formatted as in the public API.
@@ -93,17 +96,11 @@ func (h *Head) validateName() error {
 	return nil
 }
 
-// isValidHost reports whether text is a host name or an address.
-func isValidHost(text string) bool {
-	if text == "" || len(text) > 253 {
-		return false
-	}
-	for label := range strings.SplitSeq(strings.TrimSuffix(text, "."), ".") {
-		if label == "" || len(label) > 63 {
-			return false
-		}
-	}
-	return true
+// IsValidHost reports whether text is a hostname or an address. Only the lengths are checked.
+func IsValidHost(text string) bool {
+	name := strings.TrimSuffix(text, ".")
+	isInvalid := func(label string) bool { return label == "" || len(label) > 63 }
+	return text == "." || len(name) <= 254 && !slices.ContainsFunc(strings.Split(name, "."), isInvalid)
 }
 
 func countTrue(conditions ...bool) int {

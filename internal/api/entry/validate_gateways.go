@@ -34,10 +34,9 @@ func validateTLSVersionsAndCiphers(minVersion, maxVersion string, suites []strin
 	if len(suites) > 0 && minVersion == "TLSv1_3" {
 		return fmt.Errorf("configuring CipherSuites is only applicable to connections negotiated with TLS 1.2 or earlier, TLSMinVersion is set to %s", minVersion)
 	}
-	for _, suite := range suites {
-		if !slices.Contains(cipherSuites, suite) {
-			return fmt.Errorf("no matching Envoy TLS cipher suite found for %s", suite)
-		}
+	unknown := slices.DeleteFunc(slices.Clone(suites), func(s string) bool { return slices.Contains(cipherSuites, s) })
+	if len(unknown) > 0 {
+		return fmt.Errorf("no matching Envoy TLS cipher suite found for %s", strings.Join(unknown, ","))
 	}
 	return nil
 }
@@ -89,6 +88,10 @@ func (e *ExportedServices) normalizeAndValidate() error {
 	return nil
 }
 
+func (*SamenessGroup) normalizeAndValidate() error {
+	return errors.New("sameness-groups are an enterprise-only feature")
+}
+
 func (e *TerminatingGateway) normalizeAndValidate() error {
 	if err := e.validateName(); err != nil {
 		return err
@@ -98,12 +101,12 @@ func (e *TerminatingGateway) normalizeAndValidate() error {
 		switch {
 		case s.Name == "":
 			return errors.New("Service name cannot be blank.") //nolint:revive,staticcheck // Consul's text
-		case seen[strings.ToLower(s.Name)]:
+		case seen[s.Name]:
 			return fmt.Errorf("Service %q was specified more than once within a namespace", s.Name) //nolint:staticcheck // Consul's text
 		case (s.CertFile != "" || s.KeyFile != "") && (s.CertFile == "" || s.KeyFile == "" || s.CAFile == ""):
 			return fmt.Errorf("Service %q must have a CertFile, CAFile, and KeyFile specified for TLS origination", s.Name) //nolint:staticcheck // Consul's text
 		}
-		seen[strings.ToLower(s.Name)] = true
+		seen[s.Name] = true
 	}
 	return nil
 }
@@ -137,20 +140,20 @@ func (l *IngressListener) normalizeAndValidate(gateway *GatewayTLS) error {
 	if !slices.Contains([]string{"tcp", "http", "http2", "grpc"}, l.Protocol) {
 		return fmt.Errorf("protocol must be 'tcp', 'http', 'http2', or 'grpc'. '%s' is an unsupported protocol", l.Protocol)
 	}
-	if l.TLS != nil {
-		if err := validateTLSVersionsAndCiphers(l.TLS.TLSMinVersion, l.TLS.TLSMaxVersion, l.TLS.CipherSuites); err != nil {
-			return err
-		}
-	}
 	at := fmt.Sprintf("(listener on port %d)", l.Port)
 	cluster, err := l.validateSDS(gateway)
 	switch {
-	case err != nil:
-		return fmt.Errorf("%w %s", err, at)
 	case len(l.Services) == 0:
 		return fmt.Errorf("No service declared for listener with port %d", l.Port) //nolint:staticcheck // Consul's text
 	case len(l.Services) > 1 && l.Protocol == "tcp":
 		return fmt.Errorf("Multiple services per listener are only supported for L7 protocols, 'http', 'grpc' and 'http2' %s", at) //nolint:staticcheck // Consul's text
+	case err != nil:
+		return fmt.Errorf("%w %s", err, at)
+	}
+	if l.TLS != nil {
+		if err := validateTLSVersionsAndCiphers(l.TLS.TLSMinVersion, l.TLS.TLSMaxVersion, l.TLS.CipherSuites); err != nil {
+			return err
+		}
 	}
 	names, hosts := map[string]bool{}, map[string]bool{}
 	for _, s := range l.Services {
@@ -165,7 +168,7 @@ func (l *IngressListener) normalizeAndValidate(gateway *GatewayTLS) error {
 		}
 		names[s.Name] = true
 		for _, h := range s.Hosts {
-			if !isValidHost(h) {
+			if !IsValidHost(h) {
 				return fmt.Errorf("Host %q must be a valid DNS hostname", h) //nolint:staticcheck // Consul's text
 			}
 			if hosts[h] {
@@ -225,10 +228,10 @@ func (s *IngressService) validate(protocol string, port int) error {
 		return fmt.Errorf("response headers only valid for http, http2 and grpc protocols (service %q on listener on port %d)", s.Name, port)
 	case s.Name == Wildcard && tcp:
 		return fmt.Errorf("Wildcard service name is only valid for protocol = 'http' %s", at) //nolint:staticcheck // Consul's text
-	case s.Name == "":
-		return fmt.Errorf("Service name cannot be blank %s", at) //nolint:staticcheck // Consul's text
 	case tcp && len(s.Hosts) > 0:
 		return fmt.Errorf("Associating hosts to a service is not supported for the %s protocol %s", protocol, at) //nolint:staticcheck // Consul's text
+	case s.Name == "":
+		return fmt.Errorf("Service name cannot be blank %s", at) //nolint:staticcheck // Consul's text
 	case s.Name == Wildcard && len(s.Hosts) > 0:
 		return fmt.Errorf("Associating hosts to a wildcard service is not supported %s", at) //nolint:staticcheck // Consul's text
 	}

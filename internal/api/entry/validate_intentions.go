@@ -11,8 +11,8 @@ import (
 	"github.com/ctl-sh/ctl/internal/api"
 )
 
-// maxDescription is the maximum length of Source.Description in bytes.
-const maxDescription = 512
+// MaxDescription is the maximum length of Source.Description in bytes.
+const MaxDescription = 512
 
 // SourceType is the only Type of a Source.
 const SourceType = "consul"
@@ -100,16 +100,18 @@ func (s *Source) normalizeAndValidate(destination string) error {
 		return errors.New(".Peer: cannot use wildcard '*' in peer")
 	case s.SamenessGroup != "":
 		return errors.New(".SamenessGroup: Sameness groups are a Consul Enterprise feature.") //nolint:revive,staticcheck // Consul's text
-	case s.Type != "" && s.Type != SourceType:
-		return errors.New(".Type must be set to 'consul'")
-	case len(s.Description) > maxDescription:
-		return fmt.Errorf(".Description exceeds maximum length %d", maxDescription)
+	case len(s.Description) > MaxDescription:
+		return fmt.Errorf(".Description exceeds maximum length %d", MaxDescription)
+	case len(s.LegacyMeta) > 0 && s.LegacyID == "":
+		return errors.New(".LegacyMeta must be omitted")
 	case len(s.Permissions) == 0 && !isValidAction(s.Action):
 		return errors.New(".Action must be set to 'allow' or 'deny'")
 	case len(s.Permissions) > 0 && s.Action != "":
 		return errors.New(".Action must be omitted if Permissions are specified")
 	case len(s.Permissions) > 0 && destination == Wildcard:
 		return errors.New(".Permissions cannot be specified on intentions with wildcarded destinations")
+	case s.Type != "" && s.Type != SourceType:
+		return errors.New(".Type must be set to 'consul'")
 	}
 	for i, p := range s.Permissions {
 		if err := p.normalizeAndValidate(); err != nil {
@@ -126,9 +128,10 @@ func isValidAction(action string) bool {
 }
 
 func (p *Permission) normalizeAndValidate() error {
-	switch h := p.HTTP; {
-	case !isValidAction(p.Action):
+	if p == nil || !isValidAction(p.Action) {
 		return errors.New(".Action must be set to 'allow' or 'deny'")
+	}
+	switch h := p.HTTP; {
 	case h == nil:
 		return errors.New(".HTTP is required")
 	case h.PathExact == "" && h.PathPrefix == "" && h.PathRegex == "" && len(h.Header) == 0 && len(h.Methods) == 0:

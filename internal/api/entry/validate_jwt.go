@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
 )
 
 // defaultClockSkew is the default of JWTProvider.ClockSkewSeconds.
@@ -72,9 +71,6 @@ func (r *RemoteJWKS) validate() error {
 	if r.URI == "" {
 		return errors.New("Remote JWKS URI is required") //nolint:staticcheck // Consul's text
 	}
-	if !isHTTPURL(r.URI) {
-		return fmt.Errorf("Remote JWKS URI is invalid: parse %q: invalid URI for request, uri: %s", r.URI, r.URI) //nolint:staticcheck // Consul's text
-	}
 	if p := r.RetryPolicy; p != nil && p.RetryPolicyBackOff != nil {
 		if b := p.RetryPolicyBackOff; b.MaxInterval != 0 && b.MaxInterval < b.BaseInterval {
 			return errors.New("retry policy backoff's MaxInterval should be greater or equal to BaseInterval")
@@ -98,18 +94,6 @@ func (r *RemoteJWKS) validate() error {
 		return errors.New("must specify exactly one of: Filename, EnvironmentVariable, InlineString or InlineBytes for JWKS' TrustedCA")
 	}
 	return nil
-}
-
-// isHTTPURL reports whether text is a URL that proxies can fetch. The state machine must not use net/url.
-func isHTTPURL(text string) bool {
-	rest, plain := strings.CutPrefix(text, "http://")
-	if !plain {
-		var encrypted bool
-		if rest, encrypted = strings.CutPrefix(text, "https://"); !encrypted {
-			return false
-		}
-	}
-	return rest != "" && rest[0] != '/' && !strings.ContainsFunc(rest, func(r rune) bool { return r <= ' ' || r == 0x7f })
 }
 
 func (e *InlineCertificate) normalizeAndValidate() error {

@@ -99,7 +99,7 @@ func (e *HTTPRoute) normalizeAndValidate() error {
 		if strings.Contains(h, Wildcard) {
 			return fmt.Errorf("host %q must not be a wildcard", h)
 		}
-		if !isValidHost(h) {
+		if !IsValidHost(h) {
 			return fmt.Errorf("host %q must be a valid DNS hostname", h)
 		}
 	}
@@ -124,6 +124,12 @@ func (m *HTTPRouteMatch) normalizeAndValidate() error {
 	if m.Method != "" && !slices.Contains(httpMethods, m.Method) {
 		return fmt.Errorf("Method contains an invalid method %q", m.Method) //nolint:staticcheck // Consul's text
 	}
+	if err := validateValueMatches("Query", m.Query, "present", "exact", "regex"); err != nil {
+		return err
+	}
+	if err := validateValueMatches("Headers", m.Headers, "present", "exact", "prefix", "suffix", "regex"); err != nil {
+		return err
+	}
 	if m.Path.Match == "" {
 		m.Path.Match = "prefix"
 		if m.Path.Value == "" {
@@ -139,10 +145,7 @@ func (m *HTTPRouteMatch) normalizeAndValidate() error {
 	default:
 		return errors.New("Path, match type should be one of exact, prefix, or regex") //nolint:staticcheck // Consul's text
 	}
-	if err := validateValueMatches("Headers", m.Headers, "present", "exact", "prefix", "suffix", "regex"); err != nil {
-		return err
-	}
-	return validateValueMatches("Query", m.Query, "present", "exact", "regex")
+	return nil
 }
 
 func validateValueMatches(field string, matches []ValueMatch, allowedTypes ...string) error {

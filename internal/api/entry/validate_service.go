@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/ctl-sh/ctl/internal/api"
+	"github.com/ctl-sh/ctl/internal/util/lazyregexp"
 )
 
 func (e *ServiceDefaults) normalizeAndValidate() error {
@@ -22,7 +23,7 @@ func (e *ServiceDefaults) normalizeAndValidate() error {
 	if err := validateMTLSMode(e.MutualTLSMode); err != nil {
 		return err
 	}
-	var errs errorList
+	errs := errorList(ValidateMeta(e.Meta))
 	errs.add(validateConnectionBalance("balance_inbound_connections", e.BalanceInboundConnections))
 	if e.UpstreamConfig != nil && e.Destination != nil {
 		errs.addf("UpstreamConfig and Destination are mutually exclusive for service defaults")
@@ -54,16 +55,9 @@ func (e *ProxyDefaults) normalizeAndValidate() error {
 	if e.Name != GlobalName {
 		return fmt.Errorf("invalid name (%q), only %q is supported", e.Name, GlobalName)
 	}
-	if err := validateMTLSMode(e.MutualTLSMode); err != nil {
-		return err
-	}
-	if err := validateAccessLogs(&e.AccessLogs); err != nil {
-		return err
-	}
-	if errs := validateEnvoyExtensions(e.EnvoyExtensions); len(errs) > 0 {
-		return errs
-	}
-	return cmp.Or(e.FailoverPolicy.validate(), e.PrioritizeByLocality.validate())
+	_, err := e.decodeProtocol()
+	return cmp.Or(err, validateAccessLogs(&e.AccessLogs), validateEnvoyExtensions(e.EnvoyExtensions).err(),
+		e.FailoverPolicy.validate(), e.PrioritizeByLocality.validate(), validateMTLSMode(e.MutualTLSMode))
 }
 
 func (p *LocalityPriority) validate() error {
@@ -101,9 +95,7 @@ func (u *Upstream) normalizeAndValidate(isOverride bool) error {
 		return errors.New("Name must be empty") //nolint:staticcheck // Consul's text
 	}
 	var errs errorList
-	if h := u.PassiveHealthCheck; h != nil && h.Interval < 0 {
-		errs.addf("passive health check interval cannot be negative")
-	}
+	errs.add(u.PassiveHealthCheck.validate())
 	if l := u.Limits; l != nil {
 		switch negative := func(limit *int) bool { return limit != nil && *limit < 0 }; {
 		case negative(l.MaxConnections):
@@ -118,13 +110,28 @@ func (u *Upstream) normalizeAndValidate(isOverride bool) error {
 	return errs.err()
 }
 
+func (h *PassiveHealthCheck) validate() error {
+	switch exceeds100 := func(percent *uint32) bool { return percent != nil && *percent > 100 }; {
+	case h == nil:
+	case h.Interval < 0:
+		return errors.New("passive health check interval cannot be negative")
+	case exceeds100(h.EnforcingConsecutive5xx):
+		return errors.New("passive health check enforcing_consecutive_5xx must be a percentage between 0 and 100")
+	case exceeds100(h.MaxEjectionPercent):
+		return errors.New("passive health check max_ejection_percent must be a percentage between 0 and 100")
+	case h.BaseEjectionTime != nil && *h.BaseEjectionTime < 0:
+		return errors.New("passive health check base_ejection_time cannot be negative")
+	}
+	return nil
+}
+
 func (d *Destination) validate() (errs errorList) {
 	if len(d.Addresses) == 0 {
 		errs.addf("Destination must contain at least one valid address")
 	}
 	seen := map[string]bool{}
 	for _, address := range d.Addresses {
-		if !isValidHost(address) || strings.Contains(address, Wildcard) {
+		if !IsValidHost(address) || strings.Contains(address, Wildcard) {
 			errs.addf("Destination address '%s' is invalid Could not validate address %s as an IP or Hostname", address, address)
 		}
 		if seen[address] {
@@ -139,8 +146,17 @@ func (d *Destination) validate() (errs errorList) {
 }
 
 var builtinExtensions = []string{
-	"builtin/aws/lambda", "builtin/ext-authz", "builtin/http/localratelimit", "builtin/lua", "builtin/otel-access-logging",
+	"builtin/aws/lambda", "builtin/ext-authz", "builtin/ext-proc", "builtin/lua", "builtin/otel-access-logging",
 	"builtin/property-override", "builtin/wasm",
+}
+
+// versionConstraintRegexp matches a constraint such as ">= 1.2".
+var versionConstraintRegexp = lazyregexp.New(`^\s*(=|!=|[<>]=?|~>)?\s*v?\d+(\.\d+)*(-?[\w~.-]+)?(\+[\w~.-]+)?\s*$`)
+
+// isVersionConstraint reports whether text is empty or a comma-separated list of version constraints.
+func isVersionConstraint(text string) bool {
+	isInvalid := func(one string) bool { return !versionConstraintRegexp().MatchString(one) }
+	return text == "" || !slices.ContainsFunc(strings.Split(text, ","), isInvalid)
 }
 
 func validateEnvoyExtensions(all []EnvoyExtension) (errs errorList) {
@@ -149,6 +165,10 @@ func validateEnvoyExtensions(all []EnvoyExtension) (errs errorList) {
 		switch {
 		case x.Name == "":
 			errs.addf("invalid EnvoyExtensions[%d]: Name is required", i)
+		case !isVersionConstraint(x.EnvoyVersion):
+			errs.addf("invalid EnvoyExtensions[%d].EnvoyVersion: Malformed constraint: %s", i, x.EnvoyVersion)
+		case !isVersionConstraint(x.ConsulVersion):
+			errs.addf("invalid EnvoyExtensions[%d].ConsulVersion: Malformed constraint: %s", i, x.ConsulVersion)
 		case !slices.Contains(builtinExtensions, x.Name):
 			extErr = fmt.Errorf("name %q is not a built-in extension", x.Name)
 		case x.Name == "builtin/lua":
@@ -185,26 +205,19 @@ func validateLuaArguments(arguments map[string]any) error {
 }
 
 func validateAccessLogs(l *api.AccessLogs) error {
-	switch l.Type {
-	case "", "stdout", "stderr":
-		if l.Path != "" {
-			return errors.New("path is only valid for file type access logs")
-		}
-	case "file":
-		if l.Path == "" {
-			return errors.New("path must be specified when using file type access logs")
-		}
-	default:
+	switch {
+	case !slices.Contains([]string{"", "stdout", "stderr", "file"}, l.Type):
 		return fmt.Errorf("invalid access log type: %s", l.Type)
-	}
-	if l.JSONFormat == "" {
+	case l.JSONFormat != "" && l.TextFormat != "":
+		return errors.New("cannot specify both access log JSONFormat and TextFormat")
+	case l.Type != "file" && l.Path != "":
+		return errors.New("path is only valid for file type access logs")
+	case l.Type == "file" && l.Path == "":
+		return errors.New("path must be specified when using file type access logs")
+	case l.JSONFormat == "":
 		return nil
 	}
-	if l.TextFormat != "" {
-		return errors.New("cannot specify both access log JSONFormat and TextFormat")
-	}
-	var object map[string]any
-	if err := json.Unmarshal([]byte(l.JSONFormat), &object); err != nil {
+	if err := json.Unmarshal([]byte(l.JSONFormat), new(json.RawMessage)); err != nil {
 		return fmt.Errorf("invalid access log json for JSON format: %w", err)
 	}
 	return nil

@@ -73,10 +73,10 @@ func (e *ServiceResolver) validateRedirect() error {
 		return errors.New("Redirect and Failover cannot both be set")
 	case *r == Redirect{}:
 		return errors.New("Redirect is empty")
-	case r.Peer != "" && r.Datacenter != "":
-		return errors.New("Redirect.Peer cannot be set with Redirect.Datacenter")
 	case r.Peer != "" && r.ServiceSubset != "":
 		return errors.New("Redirect.Peer cannot be set with Redirect.ServiceSubset")
+	case r.Peer != "" && r.Datacenter != "":
+		return errors.New("Redirect.Peer cannot be set with Redirect.Datacenter")
 	case r.ServiceSubset != "" && r.Service == "":
 		return errors.New("Redirect.ServiceSubset defined without Redirect.Service")
 	case r.Peer != "" && r.Service == "":

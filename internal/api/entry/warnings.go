@@ -14,8 +14,7 @@ func Warnings(e Entry) []string {
 	case *ServiceDefaults:
 		protocol, mode = e.Protocol, e.MeshGateway.Mode
 	case *ProxyDefaults:
-		protocol, _ = e.Config["protocol"].(string)
-		mode = e.MeshGateway.Mode
+		protocol, mode = e.DefaultProtocol(), e.MeshGateway.Mode
 	}
 	list := ineffectiveSettingWarnings(e)
 	for _, c := range []struct {

@@ -101,7 +101,13 @@ func decodeObject(text json.RawMessage) (map[string]any, error) {
 func (e configEntryKind) toDocument(members map[string]any) (*Document, error) {
 	name, _ := members["Name"].(string)
 	stripDefaultTenancy(members)
+	delete(members, "Status") // documents omit it, and it can have fields that this version does not know
 	found, err := entry.Decode(members)
+	if intentions, ok := found.(*entry.ServiceIntentions); ok {
+		for _, s := range intentions.Sources {
+			s.LegacyMeta = nil // only the API with IDs can write it
+		}
+	}
 	if err == nil {
 		err = entry.NormalizeAndValidate(found) // the agent may store it in another form
 	}

@@ -27,7 +27,7 @@ func FieldsOf(t reflect.Type) []Field {
 	var fields []Field
 	for _, f := range reflect.VisibleFields(t) {
 		alias := f.Tag.Get("entry")
-		if f.Anonymous || !f.IsExported() || alias == "-" {
+		if f.Anonymous || !f.IsExported() {
 			continue
 		}
 		if alias == "computed" {

@@ -228,11 +228,17 @@ func (u *Upstream) equal(o *Upstream) bool {
 	return u.Chain == o.Chain && sameError(u.Err, o.Err) && maps.Equal(u.Endpoints, o.Endpoints) && maps.Equal(u.Gateways, o.Gateways) && slices.Equal(u.VirtualAddresses, o.VirtualAddresses)
 }
 
+// protocol returns the protocol in an upstream's settings in lower case, or "".
+func (u *UpstreamSettings) protocol() string {
+	protocol, _ := u.Config["protocol"].(string)
+	return strings.ToLower(protocol)
+}
+
 // chainOverrides returns the discovery chain overrides in an upstream's settings.
 func (u *UpstreamSettings) chainOverrides(l4Only bool) discochain.Overrides {
 	var o discochain.Overrides
 	o.MeshGateway.Mode = u.MeshGateway.Mode
-	if o.Protocol, _ = u.Config["protocol"].(string); l4Only {
+	if o.Protocol = u.protocol(); l4Only {
 		o.Protocol = "tcp"
 	}
 	if ms, _ := u.Config["connect_timeout_ms"].(float64); ms > 0 {
@@ -259,7 +265,7 @@ func peerDiscoveryChain(u *UpstreamSettings, datacenter string) *discochain.Chai
 	const namespace = "default"
 	id := strings.Join([]string{u.DestinationName, namespace, namespace, "external", u.DestinationPeer}, ".")
 	timeout := entry.Duration(cmp.Or(u.chainOverrides(true).ConnectTimeout, 5*time.Second))
-	protocol, _ := u.Config["protocol"].(string)
+	protocol := u.protocol()
 	start := discochain.TypeResolver + ":" + id
 	return &discochain.Chain{
 		ServiceName: u.DestinationName,

@@ -1,4 +1,4 @@
-// Package formats validates the filter expressions and certificates in config entries.
+// Package formats validates the filter expressions, URLs and certificates in config entries.
 //
 // Package entry cannot: the required packages import networking code, which the state machine must not use.
 package formats
@@ -9,14 +9,15 @@ import (
 	"encoding/pem"
 	"fmt"
 	"maps"
+	"net/url"
 	"slices"
 
 	"github.com/ctl-sh/ctl/internal/api/entry"
 	"github.com/ctl-sh/ctl/internal/util/filter"
 )
 
-// Validate fails if a subset filter is not a valid expression, or if a certificate is invalid or does not match its
-// key, with the messages that clients expect. It also fails if the entry requests a protection that no proxy enforces.
+// Validate fails if a subset filter, URL or certificate is invalid, or if a certificate does not match its key, with the
+// messages that clients expect. It also fails if the entry requests a protection that no proxy enforces.
 func Validate(e entry.Entry) error {
 	switch e := e.(type) {
 	case *entry.ServiceResolver:
@@ -35,8 +36,21 @@ func Validate(e entry.Entry) error {
 				return fmt.Errorf("failed to parse certificate: %w", err)
 			}
 		}
-		_, err := tls.X509KeyPair([]byte(e.Certificate), []byte(e.PrivateKey))
-		return err
+		pair, err := tls.X509KeyPair([]byte(e.Certificate), []byte(e.PrivateKey))
+		if err != nil {
+			return err
+		}
+		for _, host := range append([]string{pair.Leaf.Subject.CommonName}, pair.Leaf.DNSNames...) {
+			if host != "" && !entry.IsValidHost(host) {
+				return fmt.Errorf("host %q must be a valid DNS hostname", host)
+			}
+		}
+	case *entry.JWTProvider:
+		if keys := e.JSONWebKeySet; keys != nil && keys.Remote != nil {
+			if _, err := url.ParseRequestURI(keys.Remote.URI); err != nil {
+				return fmt.Errorf("Remote JWKS URI is invalid: %w, uri: %s", err, keys.Remote.URI) //nolint:staticcheck // Consul's text
+			}
+		}
 	}
 	return entry.CheckEnforced(e)
 }

@@ -23,6 +23,8 @@ func TestValidate(t *testing.T) {
 			"deep nesting is rejected", entry.KindServiceResolver,
 			`"Subsets":{"a":{"Filter":"` + strings.Repeat("(", 100_000) + `"}}`, `Filter for subset "a"`,
 		},
+		{"a JWKS URI must parse", entry.KindJWTProvider, `"JSONWebKeySet":{"Remote":{"URI":"http://a:x"}}`, "URI is invalid"},
+		{"a JWKS URI can have any scheme", entry.KindJWTProvider, `"JSONWebKeySet":{"Remote":{"URI":"HTTPS://a/b c"}}`, ""},
 		{"a certificate is required", entry.KindInlineCertificate, `"PrivateKey":"k"`, "tls: failed to find any PEM"},
 		{
 			"PEM must contain DER",

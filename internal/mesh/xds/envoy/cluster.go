@@ -54,7 +54,7 @@ func (t *translation) addLocalAppCluster() {
 
 // serviceProtocol returns the proxied service's protocol.
 func (t *translation) serviceProtocol() string {
-	return cmp.Or(opaqueConfig(t.Registration.Proxy.Config).getString("protocol"), protocolTCP)
+	return opaqueConfig(t.Registration.Proxy.Config).protocol()
 }
 
 // staticCluster returns a cluster with one address, which may contain a host name.

@@ -39,7 +39,7 @@ func apiGateway(t *testing.T, route *entry.HTTPRoute) *proxycfg.Snapshot {
 
 func TestAPIGateway(t *testing.T) {
 	all := translate(t, apiGateway(t, &entry.HTTPRoute{Rules: []entry.HTTPRouteRule{{
-		Matches:  []entry.HTTPRouteMatch{{Method: "GET", Path: entry.ValueMatch{Match: "prefix", Value: "/v1"}}},
+		Matches:  []entry.HTTPRouteMatch{{Method: "GET", Path: entry.PathMatch{Match: "prefix", Value: "/v1"}}},
 		Filters:  entry.HTTPFilters{URLRewrite: &entry.URLRewrite{Path: "/"}, Headers: []entry.HeaderFilter{{Set: map[string]string{"x-a": "1"}}}},
 		Services: []entry.HTTPRouteService{{Name: "api", Weight: 3}},
 	}}}))
@@ -97,7 +97,7 @@ func TestGatewayWithJWT(t *testing.T) {
 	s := apiGateway(t, &entry.HTTPRoute{Rules: []entry.HTTPRouteRule{{Services: api}}})
 	l := s.Gateway.Listeners[0]
 	l.Routes = append(l.Routes, &entry.HTTPRoute{Rules: []entry.HTTPRouteRule{{
-		Matches:  []entry.HTTPRouteMatch{{Path: entry.ValueMatch{Match: "prefix", Value: "/admin"}}},
+		Matches:  []entry.HTTPRouteMatch{{Path: entry.PathMatch{Match: "prefix", Value: "/admin"}}},
 		Filters:  entry.HTTPFilters{JWT: &entry.IntentionJWT{}},
 		Services: api,
 	}}})
@@ -304,5 +304,11 @@ func TestSplitsThatDifferOnlyInHeaders(t *testing.T) {
 		if diff := cmp.Diff(want, got); diff != "" {
 			t.Errorf("%s: cluster, weight and number of headers (- want, + got):\n%s", name, diff)
 		}
+	}
+}
+
+func TestProtocolIsCaseInsensitive(t *testing.T) {
+	if got := (opaqueConfig{"protocol": "HTTP"}).protocol(); got != "http" {
+		t.Errorf("protocol HTTP: got %q, want http", got)
 	}
 }

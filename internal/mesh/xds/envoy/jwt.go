@@ -137,6 +137,9 @@ func buildRemoteJWKS(name string, r *entry.RemoteJWKS) (*jwt.RemoteJwks, *cluste
 	if err != nil {
 		return nil, nil, fmt.Errorf("invalid JWKS URI: %w", err)
 	}
+	if u.Hostname() == "" {
+		return nil, nil, fmt.Errorf("invalid JWKS URI %q: missing host", r.URI)
+	}
 	port := 80
 	if u.Scheme == "https" {
 		port = 443

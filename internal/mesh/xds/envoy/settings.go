@@ -1,6 +1,7 @@
 package envoy
 
 import (
+	"cmp"
 	"strconv"
 	"strings"
 	"time"
@@ -27,6 +28,11 @@ func (s opaqueConfig) lookup(name string) any {
 func (s opaqueConfig) getString(name string) string {
 	text, _ := s.lookup(name).(string)
 	return text
+}
+
+// protocol returns the protocol in lower case. The default is tcp.
+func (s opaqueConfig) protocol() string {
+	return cmp.Or(strings.ToLower(s.getString("protocol")), protocolTCP)
 }
 
 // getInt returns a number that is not negative, and whether the setting exists.

@@ -164,5 +164,5 @@ func upstreamProtocol(u *proxycfg.Upstream) string {
 	if u.Chain != nil {
 		return cmp.Or(u.Chain.Protocol, protocolTCP)
 	}
-	return cmp.Or(opaqueConfig(u.Config).getString("protocol"), protocolTCP)
+	return opaqueConfig(u.Config).protocol()
 }
