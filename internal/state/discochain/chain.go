@@ -29,6 +29,8 @@ type Chain struct {
 	Protocol string
 	// ServiceMeta is the metadata of the service's defaults.
 	ServiceMeta map[string]string `json:",omitempty"`
+	// EnvoyExtensions lists those in the proxy-defaults, then those in the service's defaults.
+	EnvoyExtensions []entry.EnvoyExtension `json:",omitempty"`
 	// StartNode is the key of the first node.
 	StartNode string
 	Nodes     map[string]*Node
@@ -87,6 +89,8 @@ type Resolver struct {
 // Failover lists the targets to fail over to, in order.
 type Failover struct {
 	Targets []string
+	// Policy is copied from the entries and has no effect.
+	Policy *entry.FailoverPolicy `json:",omitempty"`
 }
 
 // Target is a set of instances.

@@ -91,8 +91,12 @@ func compileChain(src Source, r Request, o options) (*compiler, error) {
 			Targets:     map[string]*Target{},
 		},
 	}
+	if c.proxyDefaults == nil {
+		c.proxyDefaults = &entry.ProxyDefaults{}
+	}
+	c.chain.EnvoyExtensions = c.proxyDefaults.EnvoyExtensions
 	if d := findEntry[entry.ServiceDefaults](src, entry.KindServiceDefaults, r.Service); d != nil {
-		c.chain.ServiceMeta = d.Meta
+		c.chain.ServiceMeta, c.chain.EnvoyExtensions = d.Meta, slices.Concat(c.chain.EnvoyExtensions, d.EnvoyExtensions)
 	}
 	start, err := c.compileStartNode()
 	if err != nil {
@@ -119,7 +123,7 @@ type compiler struct {
 	options
 	src     Source
 	request Request
-	// proxyDefaults is the proxy-defaults entry, or nil.
+	// proxyDefaults is the proxy-defaults entry, or an empty one.
 	proxyDefaults *entry.ProxyDefaults
 	// customized reports whether overrides have an effect, as described at Overrides.
 	customized Overrides
@@ -141,13 +145,10 @@ type compiler struct {
 // EffectiveProtocol returns a service's protocol from its service-defaults and the proxy-defaults. Both may be nil. The
 // proxy-defaults protocol applies only to services without service-defaults, even if those name no protocol.
 func EffectiveProtocol(service *entry.ServiceDefaults, proxies *entry.ProxyDefaults) string {
-	protocol := ""
 	if service != nil {
-		protocol = service.Protocol
-	} else if proxies != nil {
-		protocol, _ = proxies.Config["protocol"].(string)
+		return cmp.Or(service.Protocol, "tcp")
 	}
-	return cmp.Or(protocol, "tcp")
+	return cmp.Or(proxies.DefaultProtocol(), "tcp")
 }
 
 // IsHTTP reports whether requests of a protocol can be routed and split.
@@ -275,8 +276,7 @@ func (c *compiler) internServiceName(service, fallback string) string {
 	return c.names[lower]
 }
 
-// formatCycle formats the part of path that starts at next, which closes the cycle.
+// formatCycle formats a path and the element that leads back into it.
 func formatCycle(path []string, next string) string {
-	path = path[slices.Index(path, next):]
 	return fmt.Sprintf("[%s -> %s]", strings.Join(path, " -> "), next)
 }

@@ -459,3 +459,23 @@ func TestRouteToNamespace(t *testing.T) {
 		t.Errorf("SNI by target: got %v, want %v", got, want)
 	}
 }
+
+// TestSettingsWithoutEffect checks the settings that a chain only repeats from its entries.
+func TestSettingsWithoutEffect(t *testing.T) {
+	src := entries{}
+	src.put(t, `proxy-defaults global {"EnvoyExtensions":[{"Name":"a"}],"FailoverPolicy":{"Mode":"sequential"},"PrioritizeByLocality":{}},
+		service-defaults web {"EnvoyExtensions":[{"Name":"b"}]}, service-resolver web {"Failover":{"*":{"Service":"db"}}}`)
+	chain, err := Compile(src, Request{Service: "web", Datacenter: "dc1"})
+	if err != nil {
+		t.Fatal(err)
+	}
+	got, err := json.Marshal(chain)
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, want := range []string{`"EnvoyExtensions":[{"Name":"a"`, `},{"Name":"b"`, `"Policy":{"Mode":"sequential"}`, `"PrioritizeByLocality":{}`} {
+		if !bytes.Contains(got, []byte(want)) {
+			t.Errorf("got %s, want it to contain %s", got, want)
+		}
+	}
+}

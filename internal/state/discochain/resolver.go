@@ -192,7 +192,7 @@ func (c *compiler) compileFailover(p targetRef, e *entry.ServiceResolver) (*Fail
 	if len(targets) == 0 {
 		return nil, nil
 	}
-	return &Failover{Targets: targets}, nil
+	return &Failover{Targets: targets, Policy: cmp.Or(f.Policy, c.proxyDefaults.FailoverPolicy)}, nil
 }
 
 // addTarget adds p, whose resolver is e or nil, to the chain's targets.
@@ -212,8 +212,9 @@ func (c *compiler) addTarget(p targetRef, e *entry.ServiceResolver) *Target {
 		Peer:           p.peer,
 	}
 	c.chain.Targets[id] = t
+	locality := c.proxyDefaults.PrioritizeByLocality
 	if e != nil {
-		t.Subset, t.PrioritizeByLocality = e.Subsets[p.subset], e.PrioritizeByLocality
+		t.Subset, locality = e.Subsets[p.subset], cmp.Or(e.PrioritizeByLocality, locality)
 		if e.ConnectTimeout > 0 {
 			t.ConnectTimeout = e.ConnectTimeout
 		}
@@ -234,7 +235,7 @@ func (c *compiler) addTarget(p targetRef, e *entry.ServiceResolver) *Target {
 	if p.subset != "" {
 		name = p.subset + "." + name
 	}
-	t.Name = name
+	t.Name, t.PrioritizeByLocality = name, locality
 	t.SNI = cmp.Or(t.SNI, t.Name)
 	return t
 }
@@ -250,11 +251,8 @@ func (c *compiler) applyServiceDefaults(t *Target) {
 		t.External, t.SNI = true, d.ExternalSNI
 		return
 	}
-	t.MeshGateway.Mode, t.TransparentProxy.DialedDirectly = d.MeshGateway.Mode, d.TransparentProxy.DialedDirectly
-	if c.proxyDefaults != nil {
-		t.MeshGateway.Mode = cmp.Or(t.MeshGateway.Mode, c.proxyDefaults.MeshGateway.Mode)
-		t.TransparentProxy.DialedDirectly = t.TransparentProxy.DialedDirectly || c.proxyDefaults.TransparentProxy.DialedDirectly
-	}
+	t.MeshGateway.Mode = cmp.Or(d.MeshGateway.Mode, c.proxyDefaults.MeshGateway.Mode)
+	t.TransparentProxy.DialedDirectly = d.TransparentProxy.DialedDirectly || c.proxyDefaults.TransparentProxy.DialedDirectly
 	if mode := c.request.Overrides.MeshGateway.Mode; mode != "" && mode != t.MeshGateway.Mode {
 		c.customized.MeshGateway.Mode = mode
 		t.MeshGateway.Mode = mode

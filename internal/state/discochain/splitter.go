@@ -26,7 +26,8 @@ func (c *compiler) compileSplitterNode(service string) (*Node, error) {
 		return done, nil
 	}
 	if c.compiling[key] {
-		return nil, failure.Newf(failure.Invalid, "detected circular reference: %s", formatCycle(c.path, key))
+		return nil, failure.Newf(failure.Invalid, "detected circular reference: %s",
+			formatCycle(c.path[slices.Index(c.path, key):], key))
 	}
 	c.path, c.compiling[key] = append(c.path, key), true
 	before := c.splits
