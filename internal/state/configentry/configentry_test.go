@@ -89,6 +89,10 @@ func TestAChangeMustNotBreakOtherEntries(t *testing.T) {
 		split     = `service-splitter web {"Splits":[{"Weight":50},{"Weight":50,"Service":"b"}]}`
 		advanced  = ` uses a protocol "tcp" that does not permit advanced routing or splitting behavior`
 		webIsHTTP = `service-defaults web {"Protocol":"http"}`
+		export    = `exported-services default {"Services":[{"Name":"web","Consumers":[{"Peer":"p"}]}]}`
+		exportAll = `exported-services default {"Services":[{"Name":"*","Consumers":[{"Peer":"p"}]}]}`
+		toDC2     = `service-resolver web {"Redirect":{"Datacenter":"dc2"}}`
+		exported  = `peer exported service "web" `
 	)
 	// The messages are Consul's, which may start a cycle at another node.
 	for _, c := range []struct {
@@ -98,6 +102,19 @@ func TestAChangeMustNotBreakOtherEntries(t *testing.T) {
 		want  string // "" for no error
 	}{
 		{"a splitter for tcp", nil, split, `discovery chain "web" uses a protocol "tcp" that does not permit advanced routing or splitting behavior`},
+		{"a default protocol in upper case", []string{`proxy-defaults global {"Config":{"Protocol":"HTTP"}}`, webIsHTTP}, split, ""},
+		{"a redirect of an exported service", []string{export}, toDC2, exported + "contains cross-datacenter resolver redirect"},
+		{"an export of a redirected service", []string{toDC2}, export, exported + "contains cross-datacenter resolver redirect"},
+		{"an export of all services", []string{toDC2}, exportAll, exported + "contains cross-datacenter resolver redirect"},
+		{"an export to a partition", []string{toDC2}, strings.Replace(export, "Peer", "Partition", 1), ""},
+		{"failover behind an exported splitter", []string{http, split, export}, `service-resolver b {"Failover":{"*":{"Datacenters":["dc2"]}}}`,
+			exported + "contains cross-datacenter failover"},
+		{"a redirect of an exported service to a peer", []string{exportAll}, `service-resolver web {"Redirect":{"Service":"b","Peer":"q"}}`,
+			exported + "contains cross-peer resolver redirect"},
+		{"failover of an exported service to a peer", []string{export}, `service-resolver web {"Failover":{"*":{"Targets":[{"Peer":"q"}]}}}`, ""},
+		{"another target for an exported tcp service", []string{export}, `service-resolver web {"Redirect":{"Service":"b"}}`,
+			exported + `uses protocol="tcp" and cannot introduce new discovery chain targets like "b.default.default.dc1"`},
+		{"another target for an exported http service", []string{http, export}, `service-resolver web {"Redirect":{"Service":"b"}}`, ""},
 		{"a router for tcp", nil, `service-router web {}`, `discovery chain "web"` + advanced},
 		{"no protocol for a router", []string{http, `service-router web {}`}, `delete proxy-defaults global`, `discovery chain "web"` + advanced},
 		{"another protocol in the service's own defaults", []string{http, webIsHTTP, `service-router web {}`}, `delete proxy-defaults global`, ""},

@@ -111,11 +111,15 @@ func (c *validator) validate() error {
 	before, after := discochain.NewChecker(c.before, c.Datacenter), discochain.NewChecker(proposedState{c}, c.Datacenter)
 	for _, s := range services {
 		broken := c.validateChainAndProtocol(after, s)
-		// Ignore a service that was already broken: otherwise it could not be repaired in steps.
-		if broken != nil && c.validateChainAndProtocol(before, s) == nil {
-			if c.isHiddenFromClient(s) {
-				return errBreaksHidden
-			}
+		if broken == nil {
+			broken = c.checkExportedTarget(s)
+		} else if c.validateChainAndProtocol(before, s) != nil {
+			continue // it was already broken, and could not be repaired in steps otherwise
+		}
+		if broken != nil && c.isHiddenFromClient(s) {
+			return errBreaksHidden
+		}
+		if broken != nil {
 			return broken
 		}
 	}
@@ -207,6 +211,12 @@ func (c *validator) affectedServices() ([]string, error) {
 			names = append(names, r.name)
 		}
 		return names, nil
+	case entry.KindExportedServices:
+		names := peerExports(c.Entry)
+		if slices.Contains(names, entry.Wildcard) {
+			return c.protocolDependentServices() // includes all services with a router, splitter or resolver
+		}
+		return names, nil
 	case entry.KindProxyDefaults:
 		if defaultProtocol(c.before.Entry(c.Kind, c.Name)) == defaultProtocol(c.Entry) {
 			return nil, nil
@@ -244,21 +254,17 @@ func (c *validator) protocolDependentServices() ([]string, error) {
 // defaultProtocol returns the protocol set in a proxy-defaults entry, or "".
 func defaultProtocol(e entry.Entry) string {
 	p, _ := e.(*entry.ProxyDefaults)
-	if p == nil {
-		return ""
-	}
-	text, _ := p.Config["protocol"].(string)
-	return text
+	return p.DefaultProtocol()
 }
 
-// validateChainAndProtocol fails if a service's discovery chain is invalid, or if its protocol is incompatible with its
-// intentions or a gateway.
+// validateChainAndProtocol fails if a service's discovery chain is invalid or cannot be exported, or if its protocol is
+// incompatible with its intentions or a gateway.
 func (c *validator) validateChainAndProtocol(checker *discochain.Checker, service string) error {
-	if service == entry.Wildcard {
-		return nil
-	}
 	protocol, first, err := checker.Check(service)
-	if err != nil {
+	if err != nil || service == entry.Wildcard {
+		return err
+	}
+	if err := checkExportedChain(checker, service); err != nil {
 		return err
 	}
 	if i, _ := checker.Entry(entry.KindServiceIntentions, service).(*entry.ServiceIntentions); i != nil && !discochain.IsHTTP(protocol) {
