@@ -2,10 +2,11 @@ package configentryapi
 
 import (
 	"context"
-	"encoding/json"
+	"net/http"
 	"slices"
 	"time"
 
+	"github.com/ctl-sh/ctl/internal/api/entry"
 	"github.com/ctl-sh/ctl/internal/httpapi"
 	"github.com/ctl-sh/ctl/internal/pki/spiffe"
 	"github.com/ctl-sh/ctl/internal/state/acl/authz"
@@ -33,15 +34,17 @@ func (a *configEntryAPI) handleGetDiscoveryChain(ctx context.Context, r *httpapi
 	if service == "" {
 		return nil, failure.New(failure.BadRequest, "Missing chain name")
 	}
-	if err := authz.Require(ctx, a.Authz, r.Options.Token, authz.Service, service, authz.Read); err != nil {
-		return nil, err
-	}
 	req := discochain.Request{Service: service, Datacenter: a.Datacenter}
 	if dc := r.Query.Get("compile-dc"); dc != "" {
 		req.Datacenter = dc
 	}
-	var err error
-	if req.Overrides, err = parseChainOverrides(r.Body); err != nil {
+	if r.Method == http.MethodPost {
+		var err error
+		if req.Overrides, err = parseChainOverrides(r.Body); err != nil {
+			return nil, err
+		}
+	}
+	if err := authz.Require(ctx, a.Authz, r.Options.Token, authz.Service, service, authz.Read); err != nil {
 		return nil, err
 	}
 	var chain *discochain.Chain
@@ -73,30 +76,20 @@ func (a *configEntryAPI) handleGetDiscoveryChain(ctx context.Context, r *httpapi
 	return &httpapi.Response{Meta: &meta, Body: struct{ Chain *discochain.Chain }{chain}}, nil
 }
 
-// parseChainOverrides decodes the body of a discovery chain request. Durations are strings or numbers of nanoseconds.
-func parseChainOverrides(body []byte) (o discochain.Overrides, err error) {
-	if len(body) == 0 {
-		return o, nil
-	}
+// parseChainOverrides decodes the body of a discovery chain request. Keys and values are as lenient as in entries.
+func parseChainOverrides(body []byte) (discochain.Overrides, error) {
 	var given struct {
-		OverrideMeshGateway    struct{ Mode string }
+		OverrideMeshGateway    discochain.MeshGatewayConfig
 		OverrideProtocol       string
-		OverrideConnectTimeout any
+		OverrideConnectTimeout entry.Duration
 	}
-	if err := json.Unmarshal(body, &given); err != nil {
-		return o, failure.Newf(failure.BadRequest, "Request decoding failed: %w", err)
+	if err := entry.ParseInto(body, &given); err != nil {
+		return discochain.Overrides{}, err
 	}
-	o.MeshGateway.Mode, o.Protocol = given.OverrideMeshGateway.Mode, given.OverrideProtocol
-	switch timeout := given.OverrideConnectTimeout.(type) {
-	case nil:
-	case float64:
-		o.ConnectTimeout = time.Duration(timeout)
-	case string:
-		if o.ConnectTimeout, err = time.ParseDuration(timeout); err != nil {
-			return o, failure.Newf(failure.BadRequest, "Request decoding failed: OverrideConnectTimeout: %w", err)
-		}
-	default:
-		return o, failure.New(failure.BadRequest, "Request decoding failed: OverrideConnectTimeout must be a duration such as \"5s\"")
+	o := discochain.Overrides{
+		MeshGateway:    given.OverrideMeshGateway,
+		Protocol:       given.OverrideProtocol,
+		ConnectTimeout: time.Duration(given.OverrideConnectTimeout),
 	}
 	if !slices.Contains([]string{"", "none", "local", "remote"}, o.MeshGateway.Mode) {
 		return o, failure.New(failure.BadRequest, "Invalid OverrideMeshGateway.Mode parameter")

@@ -64,7 +64,7 @@ func (a *configEntryAPI) routes() []httpapi.Route {
 	return []httpapi.Route{
 		{Method: http.MethodPost, Pattern: "/v1/ctl/config/check", Where: httpapi.Server, Handle: a.handleValidateEntry, Permissions: writes},
 		{Method: http.MethodPut, Pattern: "/v1/config", Where: httpapi.Leader, Handle: a.handlePutEntry, OwnedByPrimary: AlwaysForwardToPrimary, Permissions: writes},
-		{Method: http.MethodGet, Pattern: one, Where: httpapi.Server, Handle: a.handleGetOrListEntries, Consistency: true},
+		{Method: http.MethodGet, Pattern: one, Where: httpapi.Server, Handle: a.handleGetOrListEntries},
 		{Method: http.MethodDelete, Pattern: one, Where: httpapi.Leader, Handle: a.handleDeleteEntry, OwnedByPrimary: AlwaysForwardToPrimary},
 		{Method: http.MethodGet, Pattern: chain, Where: httpapi.Server, Handle: a.handleGetDiscoveryChain, Consistency: true},
 		{Method: http.MethodPost, Pattern: chain, Reads: true, Where: httpapi.Server, Handle: a.handleGetDiscoveryChain, Consistency: true},
@@ -82,8 +82,12 @@ func canAccessEntry(auth authz.Authorizer, kind, name string, a authz.Access) (o
 		resource, resourceName = authz.Service, name
 	case entry.KindServiceIntentions:
 		resource, resourceName = authz.Intention, name
-	case entry.KindProxyDefaults, entry.KindMesh:
+	case entry.KindProxyDefaults, entry.KindMesh, entry.KindSamenessGroup:
 		if a == authz.Read {
+			return true, "", ""
+		}
+	case entry.KindJWTProvider: // any service's proxy can need it
+		if s, ok := auth.(authz.PrefixSearcher); ok && a == authz.Read && s.AllowBelow(authz.Service, "", authz.Write) {
 			return true, "", ""
 		}
 	case entry.KindIngressGateway, entry.KindTerminatingGateway, entry.KindAPIGateway, entry.KindBoundAPIGateway:
@@ -217,15 +221,24 @@ func parseCASIndex(r *httpapi.Request) (*uint64, error) {
 }
 
 func (a *configEntryAPI) handleDeleteEntry(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
-	kind, name, _ := strings.Cut(r.PathValue("entry"), "/")
-	if name == "" {
+	kind, name, hasName := strings.Cut(r.PathValue("entry"), "/")
+	if !hasName {
 		return nil, failure.New(failure.NotFound, "Must provide both a kind and name to delete")
 	}
 	if _, err := entry.New(kind); err != nil {
 		return nil, failure.Wrap(failure.BadRequest, err)
 	}
-	if kind == entry.KindBoundAPIGateway {
+	switch kind {
+	case entry.KindBoundAPIGateway:
 		return nil, errReadOnly
+	case entry.KindMesh:
+		name = entry.MeshName
+	case entry.KindProxyDefaults:
+		e := &entry.ProxyDefaults{Head: entry.Head{Name: name}}
+		if err := entry.NormalizeAndValidate(e); err != nil {
+			return nil, err
+		}
+		name = e.Name
 	}
 	p := &configentry.Proposal{Kind: kind, Name: name}
 	err := a.authorizeProposal(ctx, r, p)
@@ -244,13 +257,13 @@ func (a *configEntryAPI) handleDeleteEntry(ctx context.Context, r *httpapi.Reque
 
 // handleGetOrListEntries returns one entry, or all entries of a kind.
 func (a *configEntryAPI) handleGetOrListEntries(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
-	kind, name, _ := strings.Cut(r.PathValue("entry"), "/")
+	kind, name, hasName := strings.Cut(r.PathValue("entry"), "/")
 	if kind != "" {
 		if _, err := entry.New(kind); err != nil {
 			return nil, err
 		}
 	}
-	if name == "" {
+	if !hasName {
 		return a.listEntries(ctx, r, kind)
 	}
 	if err := a.requireEntryAccess(ctx, r, kind, name, authz.Read); err != nil {

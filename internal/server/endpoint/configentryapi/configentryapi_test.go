@@ -212,6 +212,9 @@ func TestPermissions(t *testing.T) {
 				return body != "[]"
 			}
 			one, delete := "GET /v1/config/"+c.kind+"/web", "DELETE /v1/config/"+c.kind+"/web"
+			if c.kind == entry.KindProxyDefaults {
+				delete = "DELETE /v1/config/proxy-defaults/global"
+			}
 			if c.read != "" {
 				if status, body := s.doRequest(one); status != 403 || listed() {
 					t.Errorf("readable without rights: %d %s", status, body)
@@ -232,6 +235,40 @@ func TestPermissions(t *testing.T) {
 				t.Errorf("not written with %s: %d %s", c.write, status, body)
 			}
 		})
+	}
+}
+
+// TestUnusualKindsAndNames covers the kind that cannot be written, empty names, and kinds that have only one name.
+func TestUnusualKindsAndNames(t *testing.T) {
+	t.Parallel()
+	newServer(t, authz.Open{}, configentryapi.Config{}).expectExchanges([]exchange{
+		{`GET /v1/config/sameness-group`, 200, `[]`},
+		{`GET /v1/config/sameness-group/a`, 404, `Config entry not found for "sameness-group" / "a"`},
+		{`PUT /v1/config {"Kind":"sameness-group","Name":"a"}`, 500, `sameness-groups are an enterprise-only feature`},
+		{`DELETE /v1/config/sameness-group/a`, 200, `{}`},
+		{`GET /v1/config/service-defaults/`, 404, `Config entry not found for "service-defaults" / ""`},
+		{`DELETE /v1/config/proxy-defaults/x`, 500, `invalid name ("x"), only "global" is supported`},
+		{`PUT /v1/config {"Kind":"mesh"}`, 200, `true`},
+		{`DELETE /v1/config/mesh/default`, 200, `{}`},
+		{`GET /v1/config/mesh`, 200, `[]`},
+	})
+}
+
+// serviceWriter is a permissionSet that can write some service.
+type serviceWriter struct{ permissionSet }
+
+func (w serviceWriter) Resolve(context.Context, string) (authz.Authorizer, error) { return w, nil }
+func (serviceWriter) AllowBelow(r authz.Resource, _ string, _ authz.Access) bool {
+	return r == authz.Service
+}
+
+func TestServiceWriterCanOnlyReadJWTProviders(t *testing.T) {
+	t.Parallel()
+	s := newServer(t, serviceWriter{}, configentryapi.Config{})
+	for request, want := range map[string]int{"GET /v1/config/jwt-provider/a": 404, "DELETE /v1/config/jwt-provider/a": 403} {
+		if status, body := s.doRequest(request); status != want {
+			t.Errorf("%s: got %d %s, want %d", request, status, body, want)
+		}
 	}
 }
 
@@ -291,7 +328,8 @@ func TestDiscoveryChain(t *testing.T) {
 		t.Fatal(err)
 	}
 	for request, want := range map[string]string{
-		"GET" + path:                     `"SNI":"web.default.dc1.internal.11111111-2222-3333-4444-555555555555.consul"`,
+		"GET" + path: `"SNI":"web.default.dc1.internal.11111111-2222-3333-4444-555555555555.consul"`,
+		"POST" + path + ` {"override_protocol":"http","override_connect_timeout":"3s","override_mesh_gateway":{"mode":"local"},"x":1}`: `"CustomizationHash":"353b972f"`,
 		"GET" + path + "?compile-dc=dc2": `"StartNode":"resolver:web.default.default.dc2"`,
 		"POST" + path + ` {"OverrideMeshGateway":{"Mode":"local"},"OverrideProtocol":"grpc","OverrideConnectTimeout":22000000000}`: `"CustomizationHash":"98809527"`,
 		"POST" + path + ` {"OverrideMeshGateway":{"Mode":"local"},"OverrideProtocol":"grpc","OverrideConnectTimeout":"22s"}`:       `"CustomizationHash":"98809527"`,
