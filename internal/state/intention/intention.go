@@ -70,14 +70,14 @@ func FromEntry(e *entry.ServiceIntentions, create, modify uint64) []Intention {
 	return all
 }
 
-// Sort sorts intentions by precedence, the highest first. Those of equal precedence are sorted by name.
+// Sort sorts intentions by precedence, the highest first. Those of equal precedence are sorted by peer and name.
 func Sort(all []Intention) {
 	slices.SortFunc(all, func(a, b Intention) int {
 		return cmp.Or(
 			cmp.Compare(b.Precedence, a.Precedence),
+			strings.Compare(a.SourcePeer, b.SourcePeer),
 			strings.Compare(a.SourceName, b.SourceName),
 			strings.Compare(a.DestinationName, b.DestinationName),
-			strings.Compare(a.SourcePeer, b.SourcePeer),
 		)
 	})
 }

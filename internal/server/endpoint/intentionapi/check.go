@@ -18,21 +18,20 @@ import (
 
 // handleMatchIntentions returns the intentions that match the named services as source or destination.
 func (a *intentionAPI) handleMatchIntentions(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
-	by := r.Query.Get("by")
-	switch by {
-	case "source", "destination":
-	case "":
-		return nil, failure.New(failure.Invalid, "required query parameter 'by' not set")
-	default:
+	by, err := requiredParam(r, "by")
+	if err != nil {
+		return nil, err
+	}
+	if by != "source" && by != "destination" {
 		return nil, failure.New(failure.Invalid, "'by' parameter must be one of 'source' or 'destination'")
 	}
 	names := r.Query["name"]
 	if len(names) == 0 {
-		return nil, failure.New(failure.Invalid, "required query parameter 'name' not set")
+		return nil, missingParamError("name")
 	}
 	services := map[string]string{} // keyed by the name as the client wrote it
 	for _, n := range names {
-		service, err := parseServiceName("name", n)
+		service, err := parseNameToMatch(n)
 		if err != nil {
 			return nil, err
 		}
@@ -143,11 +142,12 @@ type Explanation struct {
 // handleCheckTrafficAllowed decides whether a service is allowed to connect to another. With ?path, an extension to the
 // public API, it evaluates an HTTP request.
 func (a *intentionAPI) handleCheckTrafficAllowed(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
-	source, destination, err := parseSourceAndDestination(r)
-	if err != nil {
+	from, to, err := parseParamsToRead(r, false)
+	if err = cmp.Or(err, from.checkNamespace("source namespace"), to.checkNamespace("destination namespace")); err != nil {
 		return nil, err
 	}
-	if typ := r.Query.Get("source-type"); typ != "" && typ != entry.SourceType {
+	source, destination := from.service, to.service
+	if typ := r.Query.Get("source-type"); r.Has("source-type") && typ != entry.SourceType {
 		return nil, failure.Newf(failure.Invalid, "unsupported SourceType: %q", typ)
 	}
 	if err := authz.Require(ctx, a.Authz, r.Options.Token, authz.Service, destination, authz.Read); err != nil {

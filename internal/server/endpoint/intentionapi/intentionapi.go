@@ -10,12 +10,12 @@
 package intentionapi
 
 import (
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"encoding/json"
 	"net/http"
 	"slices"
-	"strings"
 
 	"github.com/ctl-sh/ctl/internal/api/entry"
 	"github.com/ctl-sh/ctl/internal/httpapi"
@@ -192,7 +192,7 @@ func (a *intentionAPI) handleListIntentions(ctx context.Context, r *httpapi.Requ
 	}
 	list := make([]intention.Intention, 0, len(found))
 	for i := range found {
-		if r.Visible(authz.CanReadIntention(auth, found[i].SourceName, found[i].DestinationName)) &&
+		if r.Visible(canRead(auth, found[i].SourcePeer, found[i].SourceName, found[i].DestinationName)) &&
 			matches.Match(&filteredIntention{Intention: &found[i]}) {
 			list = append(list, found[i])
 		}
@@ -200,41 +200,12 @@ func (a *intentionAPI) handleListIntentions(ctx context.Context, r *httpapi.Requ
 	return &httpapi.Response{Meta: &meta, Body: list}, nil
 }
 
-// parseServiceName returns the service name in text, which may have the form namespace/name or
-// partition/namespace/name.
-func parseServiceName(param, text string) (string, error) {
-	parts := strings.Split(text, "/")
-	if len(parts) > 3 {
-		return "", failure.Newf(failure.Invalid, "%s %q is invalid: input can contain at most two '/'", param, text)
-	}
-	service := parts[len(parts)-1]
-	for _, p := range parts[:len(parts)-1] {
-		if p != intention.Namespace {
-			return "", failure.Newf(failure.BadRequest, "%s %q is invalid: Namespaces and Partitions are a Consul Enterprise feature", param, text)
-		}
-	}
-	return service, nil
-}
-
-// requiredServiceParam returns the name of a service in a required parameter.
-func requiredServiceParam(r *httpapi.Request, param string) (string, error) {
-	text := r.Query.Get(param)
-	if text == "" {
-		return "", failure.Newf(failure.Invalid, "required query parameter '%s' not set", param)
-	}
-	return parseServiceName(param, text)
-}
-
-func parseSourceAndDestination(r *httpapi.Request) (source, destination string, err error) {
-	if source, err = requiredServiceParam(r, "source"); err != nil {
-		return "", "", err
-	}
-	destination, err = requiredServiceParam(r, "destination")
-	return source, destination, err
-}
-
 func (a *intentionAPI) handleGetIntention(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
-	source, destination, err := parseSourceAndDestination(r)
+	from, to, err := parseParamsToRead(r, true)
+	if err != nil {
+		return nil, err
+	}
+	err = cmp.Or(from.checkNamespace("SourceNS"), to.checkNamespace("DestinationNS"), checkNamesSet("", from.service, to.service))
 	if err != nil {
 		return nil, err
 	}
@@ -242,10 +213,21 @@ func (a *intentionAPI) handleGetIntention(ctx context.Context, r *httpapi.Reques
 	if err != nil {
 		return nil, err
 	}
-	if !authz.CanReadIntention(auth, source, destination) {
-		return nil, authz.DeniedError(auth, authz.Intention, destination, authz.Read)
+	if !canRead(auth, from.peer, from.service, to.service) {
+		return nil, authz.DeniedError(auth, authz.Intention, to.service, authz.Read)
 	}
-	return a.serveMatchingIntention(ctx, r, exactDestinationLister(destination), func(i *intention.Intention) bool { return i.SourceName == source && i.SourcePeer == "" })
+	return a.serveMatchingIntention(ctx, r, exactDestinationLister(to.service), func(i *intention.Intention) bool {
+		return i.SourceName == from.service && i.SourcePeer == from.peer
+	})
+}
+
+// canRead reports whether a token can read an intention. Permissions on a local service do not extend to a peer's
+// service with the same name.
+func canRead(auth authz.Authorizer, peer, source, destination string) bool {
+	if peer != "" {
+		source = destination
+	}
+	return authz.CanReadIntention(auth, source, destination)
 }
 
 // listFunc reads intentions from the state.

@@ -1,10 +1,11 @@
 package intentionapi
 
 import (
+	"cmp"
 	"context"
-	"encoding/json"
 	"fmt"
 	"maps"
+	"reflect"
 	"slices"
 	"strings"
 	"time"
@@ -31,32 +32,63 @@ type intentionBody struct {
 	SourcePeer, SourceSamenessGroup       string
 	SourceType, Action                    string
 	Permissions                           []*entry.Permission
+	JWT                                   *entry.IntentionJWT
 	Meta                                  map[string]string
 
-	Precedence, DefaultPort, CreatedAt, UpdatedAt, DefaultAddr, Hash, CreateIndex, ModifyIndex json.RawMessage
+	Precedence, DefaultPort                 int
+	CreatedAt, UpdatedAt, DefaultAddr, Hash string
+	CreateIndex, ModifyIndex                uint64
 }
 
-// decodeIntentionBody decodes the request body. It rejects names in other namespaces.
-func decodeIntentionBody(r *httpapi.Request) (*intentionBody, error) {
-	b := &intentionBody{}
-	if err := r.DecodeBody(b, false); err != nil {
-		return nil, err
+// checkSource rejects a source in a peer.
+func (b *intentionBody) checkSource() error {
+	if b.SourcePeer != "" {
+		return failure.New(failure.Invalid, "SourcePeer field is not supported on this endpoint. Use config entries instead")
 	}
-	for _, m := range []struct{ name, value, feature string }{
-		{"SourceNS", b.SourceNS, "Namespaces"},
-		{"DestinationNS", b.DestinationNS, "Namespaces"},
-		{"SourcePartition", b.SourcePartition, "Partitions"},
-		{"DestinationPartition", b.DestinationPartition, "Partitions"},
-		{"SourceSamenessGroup", b.SourceSamenessGroup, "Sameness groups"},
+	return nil
+}
+
+// resolveLegacyNames removes the default namespace from the names in the body. It rejects other namespaces, partitions
+// and peers.
+func (b *intentionBody) resolveLegacyNames() (err error) {
+	for _, n := range []struct{ side, field, namespace, partition string }{
+		{"source", "SourceNS", b.SourceNS, b.SourcePartition},
+		{"destination", "DestinationNS", b.DestinationNS, b.DestinationPartition},
 	} {
-		if m.value != "" && m.value != intention.Namespace {
-			return nil, failure.Newf(failure.BadRequest, "Invalid %s(%s): %s is a Consul Enterprise feature", m.name, m.value, m.feature)
+		if n.partition != "" && n.partition != intention.Namespace {
+			return failure.Newf(failure.BadRequest, "Cannot specify a %s partition with this endpoint", n.side)
+		}
+		if !isDefault(n.namespace) {
+			return failure.Newf(failure.BadRequest, "Invalid %s(%s): Namespaces is a Consul Enterprise feature", n.field, n.namespace)
 		}
 	}
-	if b.SourcePeer != "" {
-		return nil, failure.New(failure.Invalid, "SourcePeer field is not supported on this endpoint. Use config entries instead")
+	if b.SourceName, err = parseNameToWrite("SourceName", b.SourceName); err != nil {
+		return err
 	}
-	return b, nil
+	if b.DestinationName, err = parseNameToWrite("DestinationName", b.DestinationName); err != nil {
+		return err
+	}
+	return b.checkSource()
+}
+
+// checkJWT rejects a JWT requirement that e does not already have: ignoring it would allow requests without a JWT.
+func (b *intentionBody) checkJWT(e *entry.ServiceIntentions) error {
+	if intention.RequiresJWT(b.JWT) && !reflect.DeepEqual(b.JWT, e.JWT) {
+		return failure.New(failure.BadRequest, "JWT cannot be set on this endpoint; set it in the service-intentions config entry")
+	}
+	return nil
+}
+
+// toSource converts b to a config entry source.
+func (b *intentionBody) toSource(name string) *entry.Source {
+	return &entry.Source{
+		Name:          name,
+		SamenessGroup: b.SourceSamenessGroup,
+		Type:          b.SourceType,
+		Action:        b.Action,
+		Permissions:   b.Permissions,
+		Description:   b.Description,
+	}
 }
 
 // editIntentions replaces the intentions for a destination. edit receives the existing entry, or one without sources,
@@ -111,10 +143,11 @@ func cloneIntentionsEntry(row *configentry.Row) (*entry.ServiceIntentions, error
 	return e.(*entry.ServiceIntentions), nil
 }
 
-// clearLegacyFields removes the intentions' IDs and the fields that exist only with them.
+// clearLegacyFields removes the intentions' IDs and times. It keeps their metadata, which then fails validation
+// instead of being lost.
 func clearLegacyFields(e *entry.ServiceIntentions) {
 	for _, s := range e.Sources {
-		s.LegacyID, s.LegacyMeta, s.LegacyCreateTime, s.LegacyUpdateTime = "", nil, nil, nil
+		s.LegacyID, s.LegacyCreateTime, s.LegacyUpdateTime = "", nil, nil
 	}
 }
 
@@ -124,20 +157,18 @@ func trueOrErrorResponse(err error) (*httpapi.Response, error) {
 }
 
 func (a *intentionAPI) handlePutIntention(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
-	source, destination, err := parseSourceAndDestination(r)
+	source, destination, err := parseParamsToWrite(r)
 	if err != nil {
 		return nil, err
 	}
-	b, err := decodeIntentionBody(r)
-	if err != nil {
+	b := &intentionBody{} // the parameters replace its names
+	if err := cmp.Or(r.DecodeBody(b, false), b.checkSource()); err != nil {
 		return nil, err
 	}
 	if err := authz.Require(ctx, a.Authz, r.Options.Token, authz.Intention, destination, authz.Write); err != nil {
 		return nil, err
 	}
-	s := &entry.Source{
-		Name: source, Type: b.SourceType, Action: b.Action, Permissions: b.Permissions, Description: b.Description,
-	}
+	s := b.toSource(source)
 	return trueOrErrorResponse(a.editIntentions(ctx, r.Options.Token, destination, func(e *entry.ServiceIntentions) error {
 		switch { // clients send back the Meta that they have read
 		case len(b.Meta) == 0:
@@ -152,7 +183,7 @@ func (a *intentionAPI) handlePutIntention(ctx context.Context, r *httpapi.Reques
 		} else {
 			e.Sources = append(e.Sources, s)
 		}
-		return nil
+		return b.checkJWT(e)
 	}))
 }
 
@@ -162,8 +193,8 @@ func indexOfSource(e *entry.ServiceIntentions, source string) int {
 }
 
 func (a *intentionAPI) handleDeleteIntention(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
-	source, destination, err := parseSourceAndDestination(r)
-	if err != nil {
+	source, destination, err := parseParamsToWrite(r)
+	if err = cmp.Or(err, checkNamesSet("Intention lookup failed: ", source, destination)); err != nil {
 		return nil, err
 	}
 	if err := authz.Require(ctx, a.Authz, r.Options.Token, authz.Intention, destination, authz.Write); err != nil {
@@ -181,8 +212,11 @@ func (a *intentionAPI) handleDeleteIntention(ctx context.Context, r *httpapi.Req
 // The routes below identify an intention by its ID.
 
 func (a *intentionAPI) handleCreateLegacyIntention(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
-	b, err := decodeIntentionBody(r)
-	if err != nil {
+	b := &intentionBody{}
+	if err := r.DecodeBody(b, false); err != nil {
+		return nil, failure.Newf(failure.Invalid, "Failed to decode request body: %v", err) //nolint:errorlint // Consul returns 500
+	}
+	if err := b.resolveLegacyNames(); err != nil {
 		return nil, err
 	}
 	if b.ID != "" {
@@ -190,12 +224,6 @@ func (a *intentionAPI) handleCreateLegacyIntention(ctx context.Context, r *httpa
 	}
 	if b.DestinationName == "" {
 		return nil, failure.New(failure.PermissionDenied, failure.TextPermissionDenied)
-	}
-	if b.SourceName, err = parseServiceName("SourceName", b.SourceName); err != nil {
-		return nil, err
-	}
-	if b.DestinationName, err = parseServiceName("DestinationName", b.DestinationName); err != nil {
-		return nil, err
 	}
 	if err := authz.Require(ctx, a.Authz, r.Options.Token, authz.Intention, b.DestinationName, authz.Write); err != nil {
 		return nil, err
@@ -205,12 +233,12 @@ func (a *intentionAPI) handleCreateLegacyIntention(ctx context.Context, r *httpa
 	}
 	now := time.Now().UTC()
 	id := uuid.NewString()
-	err = a.editIntentions(ctx, r.Options.Token, b.DestinationName, func(e *entry.ServiceIntentions) error {
+	err := a.editIntentions(ctx, r.Options.Token, b.DestinationName, func(e *entry.ServiceIntentions) error {
 		if slices.ContainsFunc(e.Sources, func(s *entry.Source) bool { return s.LegacyID == "" }) {
 			return failure.Newf(failure.Invalid, "cannot use legacy intention API to edit intentions with a destination of %q after editing them via a service-intentions config entry", e.Name)
 		}
 		e.Sources = append(e.Sources, b.toLegacySource(id, now, now))
-		return nil
+		return b.checkJWT(e)
 	})
 	return &httpapi.Response{Body: struct{ ID string }{id}}, err
 }
@@ -218,23 +246,28 @@ func (a *intentionAPI) handleCreateLegacyIntention(ctx context.Context, r *httpa
 // validateLegacy rejects intentions that the legacy ID-based API does not support.
 func (b *intentionBody) validateLegacy() error {
 	var problems []string
-	for field, name := range map[string]string{"SourceName": b.SourceName, "DestinationName": b.DestinationName} {
-		switch {
+	for _, n := range [][2]string{{"SourceName", b.SourceName}, {"DestinationName", b.DestinationName}} {
+		switch field, name := n[0], n[1]; {
 		case name == "":
 			problems = append(problems, field+" must be set")
 		case name != entry.Wildcard && strings.Contains(name, entry.Wildcard):
 			problems = append(problems, field+": wildcard character '*' cannot be used with partial values")
 		}
 	}
-	slices.Sort(problems)
-	if b.SourceType != "" && b.SourceType != entry.SourceType {
-		problems = append(problems, "SourceType must be set to 'consul'")
+	if len(b.Description) > entry.MaxDescription {
+		problems = append(problems, fmt.Sprintf("Description exceeds maximum length %d", entry.MaxDescription))
+	}
+	for _, err := range entry.ValidateMeta(b.Meta) {
+		problems = append(problems, err.Error())
 	}
 	if b.Action != api.IntentionAllow && b.Action != api.IntentionDeny {
 		problems = append(problems, "Action must be set to 'allow' or 'deny'")
 	}
 	if len(b.Permissions) > 0 {
 		problems = append(problems, "Permissions must not be set when using the legacy APIs")
+	}
+	if b.SourceType != "" && b.SourceType != entry.SourceType {
+		problems = append(problems, "SourceType must be set to 'consul'")
 	}
 	if len(problems) == 0 {
 		return nil
@@ -244,16 +277,19 @@ func (b *intentionBody) validateLegacy() error {
 
 // toLegacySource converts b to a config entry source with a legacy ID.
 func (b *intentionBody) toLegacySource(id string, created, updated time.Time) *entry.Source {
-	return &entry.Source{
-		Name: b.SourceName, Type: b.SourceType, Action: b.Action, Description: b.Description,
-		LegacyID: id, LegacyMeta: b.Meta, LegacyCreateTime: &created, LegacyUpdateTime: &updated,
-	}
+	s := b.toSource(b.SourceName)
+	s.LegacyID, s.LegacyMeta, s.LegacyCreateTime, s.LegacyUpdateTime = id, b.Meta, &created, &updated
+	return s
 }
 
 func parsePathID(r *httpapi.Request, errKind failure.Kind, errPrefix string) (string, error) {
 	id := r.PathValue("id")
+	errPrefix += "failed config entry lookup: index error: "
 	if len(id) != 36 {
-		return "", failure.New(errKind, errPrefix+"failed config entry lookup: index error: UUID must be 36 characters")
+		return "", failure.New(errKind, errPrefix+"UUID must be 36 characters")
+	}
+	if err := uuid.Validate(id); err != nil {
+		return "", failure.Newf(errKind, "%sInvalid UUID: %w", errPrefix, err)
 	}
 	return strings.ToLower(id), nil
 }
@@ -279,6 +315,9 @@ func (a *intentionAPI) findWritableByID(ctx context.Context, r *httpapi.Request,
 }
 
 func (a *intentionAPI) handleGetIntentionByID(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+	if r.PathValue("id") == "" {
+		return nil, errNotFound
+	}
 	id, err := parsePathID(r, failure.BadRequest, "")
 	if err != nil {
 		return nil, err
@@ -301,8 +340,11 @@ func (a *intentionAPI) handleGetIntentionByID(ctx context.Context, r *httpapi.Re
 }
 
 func (a *intentionAPI) handleUpdateIntentionByID(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
-	b, err := decodeIntentionBody(r)
-	if err != nil {
+	b := &intentionBody{}
+	if err := r.DecodeBody(b, false); err != nil {
+		return nil, err
+	}
+	if err := b.resolveLegacyNames(); err != nil {
 		return nil, err
 	}
 	id, err := parsePathID(r, failure.Invalid, "Intention lookup failed: ")
@@ -325,7 +367,7 @@ func (a *intentionAPI) handleUpdateIntentionByID(ctx context.Context, r *httpapi
 			return failure.Newf(failure.Invalid, "Cannot modify non-existent intention: '%s'", id)
 		}
 		e.Sources[at] = b.toLegacySource(id, *e.Sources[at].LegacyCreateTime, time.Now().UTC())
-		return nil
+		return b.checkJWT(e)
 	})
 	return &httpapi.Response{Body: struct{ ID string }{id}}, err
 }
