@@ -7,6 +7,7 @@
 package endpoint
 
 import (
+	"bytes"
 	"context"
 	"encoding/json"
 	"log/slog"
@@ -98,6 +99,6 @@ type Guard interface {
 // which the handler reports.
 func DatacenterFromBody(r *httpapi.Request) string {
 	var body struct{ Datacenter string }
-	_ = json.Unmarshal(r.Body, &body)
+	_ = json.NewDecoder(bytes.NewReader(r.Body)).Decode(&body) // like the handler, ignore what follows the object
 	return body.Datacenter
 }

@@ -87,3 +87,12 @@ func TestOnlyAnotherPrimaryMakesASecondary(t *testing.T) {
 		}
 	}
 }
+
+func TestDatacenterFromBody(t *testing.T) {
+	t.Parallel()
+	for body, want := range map[string]string{`{"Datacenter":"dc2"}`: "dc2", `{"Datacenter":"dc2"}x`: "dc2", `{`: "", ``: ""} {
+		if got := endpoint.DatacenterFromBody(&httpapi.Request{Body: []byte(body)}); got != want {
+			t.Errorf("DatacenterFromBody(%s) = %q, want %q", body, got, want)
+		}
+	}
+}
