@@ -26,6 +26,7 @@ permissions go test ./internal/test/compat/tenants -count=1 -timeout=2h -v -requ
 intentions  go test ./internal/state/intention -count=1 -timeout=1h -run Model -v -cases=1000000    # random intentions and requests with malicious paths, checked against a reference model
 keys        go test ./internal/test/e2e/keys -count=20 -timeout=1h -within=1s -v    # KV expiry and history under faults (requires an idle host)
 patroni     go test ./internal/test/compat/apps -run=TestIntegrationPatroni -count=1 -timeout=2h -v -failovers=30    # 30 failovers of a PostgreSQL cluster managed by Patroni
+integrations go test ./internal/test/compat/apps -run=TestIntegrationPolicies -count=1 -v -tools    # OpenTofu with the Consul provider, Vault and Traefik (requires them in PATH, for example from conda-forge)
 migrate     go test ./internal/test/e2e/migrate -count=1 -timeout=1h -v -consul=consul    # live migration from a Consul cluster under load (requires consul in PATH)
 nomad       go test ./internal/test/compat/nomad -count=1 -timeout=30m -v -nomad=nomad    # a Nomad job with services, a sidecar and gateways (requires nomad in PATH and root on Debian)
 containers  go test ./internal/test/e2e/container -count=1 -timeout=30m -v -docker    # container image (requires Docker, Docker Compose 2 and root on Linux)

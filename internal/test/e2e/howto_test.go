@@ -103,6 +103,7 @@ var otherPages = map[string]string{
 	"grpc.md":                      "package compat/apps",
 	"haproxy-by-dns.md":            "package compat/apps",
 	"health-checks.md":             "scripts services",
+	"integrations.md":              "package compat/apps",
 	"intentions.md":                "script connect/intentions",
 	"wan-federation.md":            "script datacenters/forward",
 	"declarative-configuration.md": "script native/files, package e2e/manifest",

@@ -45,11 +45,23 @@ type database struct {
 // newDatabase starts the agent and writes the configuration shown on the page.
 func newDatabase(t *testing.T, name string) *database {
 	t.Helper()
+	host := shared.alloc.Loopback(1)[0]
+	a, err := shared.startAgent("client/client.json", host, "127.0.0.5", host, "consul-client01", name, "/tmp/ctl-demo/client", filepath.Join(shared.dir, name))
+	must(t, err)
+	t.Cleanup(a.p.Kill)
+	must(t, a.awaitReady(t.Context()))
+	return newDatabaseOn(t, a, "")
+}
+
+// newDatabaseOn writes the configuration shown on the page for a running agent. The ACL token may be empty.
+func newDatabaseOn(t *testing.T, a *agent, token string) *database {
+	t.Helper()
+	name, host := a.name(), a.host()
 	bins, err := filepath.Glob("/usr/lib/postgresql/*/bin")
 	if err != nil || len(bins) == 0 {
 		t.Fatalf("PostgreSQL is not installed: scripts/test-deps.sh installs it (%v)", err)
 	}
-	d := &database{name: name, bin: bins[len(bins)-1]}
+	d := &database{name: name, agent: a, bin: bins[len(bins)-1]}
 	d.dir, err = os.MkdirTemp("", "ctl-patroni-") //nolint:usetesting // another user must reach it
 	must(t, err)
 	t.Cleanup(func() { os.RemoveAll(d.dir) })
@@ -64,16 +76,10 @@ func newDatabase(t *testing.T, name string) *database {
 		must(t, os.Chown(d.dir, uid, gid))
 	}
 
-	host := shared.alloc.Loopback(1)[0]
-	d.agent, err = shared.startAgent("client/client.json", host, "127.0.0.5", host, "consul-client01", name, "/tmp/ctl-demo/client", filepath.Join(shared.dir, name))
-	must(t, err)
-	t.Cleanup(func() { d.agent.p.Kill() })
-	must(t, d.agent.awaitReady(t.Context()))
-
 	conf := writeFile(t, d.dir, "config.yml", howToCodeBlock(t, "patroni.md", "yaml", 0,
 		"name: db1", "name: "+name,
 		"127.0.0.1:8500", d.agent.p.Spec.HTTPAddr(),
-		"register_service: true", "register_service: true\n  service_check_interval: 1s",
+		"register_service: true", "register_service: true\n  service_check_interval: 1s\n  token: "+strconv.Quote(token),
 		"loop_wait: 10", "loop_wait: 1",
 		"- data-checksums", "- data-checksums\n    - no-sync",
 		"10.0.0.0/24", "127.0.0.0/8",
