@@ -14,6 +14,7 @@ import (
 
 	"github.com/google/uuid"
 
+	"github.com/ctl-sh/ctl/internal/api"
 	"github.com/ctl-sh/ctl/internal/httpapi"
 	"github.com/ctl-sh/ctl/internal/server/peerlink"
 	"github.com/ctl-sh/ctl/internal/state/acl/authz"
@@ -92,6 +93,17 @@ func validatePeerName(name, operation string) error {
 	return nil
 }
 
+// validatePartitionAndMeta validates the optional fields of a request that creates a peering.
+func validatePartitionAndMeta(partition string, meta catalog.Labels) error {
+	if partition != "" && !strings.EqualFold(partition, "default") {
+		return failure.New(failure.Invalid, "Partitions are a Consul Enterprise feature")
+	}
+	if err := api.ValidateServiceMeta("", meta); err != nil { // peerings have the same rules
+		return failure.Newf(failure.Invalid, "meta tags failed validation: %w", err)
+	}
+	return nil
+}
+
 // decodeBodyStrict decodes a request body and rejects unknown fields.
 func decodeBodyStrict(r *httpapi.Request, into any) error {
 	d := json.NewDecoder(bytes.NewReader(r.Body))
@@ -120,10 +132,8 @@ func (a *peeringAPI) handleGeneratePeeringToken(ctx context.Context, r *httpapi.
 	if err := validatePeerName(body.PeerName, "generating a new peering token"); err != nil {
 		return nil, err
 	}
-	for _, address := range body.ServerExternalAddresses {
-		if _, _, err := net.SplitHostPort(address); err != nil {
-			return nil, failure.Newf(failure.BadRequest, "ServerExternalAddresses: %w; use HOST:PORT", err)
-		}
+	if err := validatePartitionAndMeta(body.Partition, body.Meta); err != nil {
+		return nil, err
 	}
 	localCluster, err := a.identity.Cluster(nil)
 	if err != nil {
@@ -133,10 +143,9 @@ func (a *peeringAPI) handleGeneratePeeringToken(ctx context.Context, r *httpapi.
 	if len(addresses) == 0 {
 		return nil, failure.New(failure.Invalid, "TLS for gRPC must be enabled when generating peering tokens: set ports.grpc_tls on the servers, for example to 8503")
 	}
-	if len(body.ServerExternalAddresses) == 0 {
-		if err := a.checkNotLoopbackOnly(addresses); err != nil {
-			return nil, err
-		}
+	if len(body.ServerExternalAddresses) == 0 && a.listensOnlyOnLoopback(addresses) {
+		a.Logger.Warn("peer clusters cannot connect because ports.grpc_tls listens only on the loopback address",
+			"hint", "set addresses.grpc_tls on the servers to an address that peers can reach")
 	}
 	if addresses, _ = a.advertisedAddresses(); len(addresses) == 0 {
 		return nil, errNoGateway
@@ -158,21 +167,12 @@ func (a *peeringAPI) handleGeneratePeeringToken(ctx context.Context, r *httpapi.
 	return &httpapi.Response{Body: struct{ PeeringToken string }{base64.StdEncoding.EncodeToString(text)}}, nil
 }
 
-// checkNotLoopbackOnly fails if the port accepts only local connections, so that a token would be useless.
-func (a *peeringAPI) checkNotLoopbackOnly(advertised []string) error {
-	if slices.ContainsFunc(advertised, isLoopbackAddress) {
-		return nil // a cluster on one host
+// listensOnlyOnLoopback reports whether this server advertises addresses at which it does not accept connections.
+func (a *peeringAPI) listensOnlyOnLoopback(advertised []string) bool {
+	if len(a.Listeners) == 0 || slices.ContainsFunc(advertised, isLoopbackAddress) {
+		return false // another server has the port, or the cluster is on one host
 	}
-	for _, ln := range a.Listeners {
-		if !isLoopbackAddress(ln.Addr().String()) {
-			return nil
-		}
-	}
-	if len(a.Listeners) == 0 {
-		return nil // another server has the port
-	}
-	return failure.New(failure.Invalid, "peer clusters cannot connect because ports.grpc_tls listens only on the loopback "+
-		"address; set addresses.grpc_tls on the servers to an address that peers can reach, or specify ServerExternalAddresses")
+	return !slices.ContainsFunc(a.Listeners, func(ln net.Listener) bool { return !isLoopbackAddress(ln.Addr().String()) })
 }
 
 func isLoopbackAddress(address string) bool {
@@ -231,11 +231,14 @@ func (a *peeringAPI) handleEstablishPeering(ctx context.Context, r *httpapi.Requ
 	if err := decodeBodyStrict(r, &body); err != nil {
 		return nil, err
 	}
+	if body.PeerName != "" && body.PeeringToken == "" {
+		return nil, failure.New(failure.BadRequest, "PeeringToken is required in the payload when establishing a peering.")
+	}
 	if err := validatePeerName(body.PeerName, "establishing a peering"); err != nil {
 		return nil, err
 	}
-	if body.PeeringToken == "" {
-		return nil, failure.New(failure.BadRequest, "PeeringToken is required in the payload when establishing a peering.")
+	if err := validatePartitionAndMeta(body.Partition, body.Meta); err != nil {
+		return nil, err
 	}
 	t, err := parsePeeringToken(body.PeeringToken)
 	if err != nil {
