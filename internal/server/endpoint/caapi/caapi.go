@@ -259,7 +259,7 @@ func (a *caAPI) handleUpdateConfiguration(ctx context.Context, r *httpapi.Reques
 		return nil, err
 	}
 	if len(body.State) > 0 && !maps.Equal(body.State, caConfig.Settings.ProviderState()) {
-		return nil, failure.New(failure.BadRequest, "State cannot be changed: this provider does not store state")
+		return nil, failure.New(failure.BadRequest, "Provider State is read-only. It must be omitted or identical to the current value")
 	}
 	if len(caConfig.Unknown) > 0 {
 		a.Logger.Warn("ignoring unknown fields in the CA configuration", "fields", fmt.Sprintf("%.64q", caConfig.Unknown))

@@ -314,7 +314,7 @@ func TestConfiguration(t *testing.T) {
 		{"an unknown provider", `{"Provider":"x"}`, 500, `could not initialize provider: unknown CA provider "x"`},
 		{"a provider of others", `{"Provider":"vault"}`, 500, `CA provider "vault" is not supported`},
 		{"a life too short", `{"Provider":"consul","Config":{"LeafCertTTL":"1m"}}`, 500, "leaf cert TTL must be greater or equal than 1h"},
-		{"a state", `{"Provider":"consul","State":{"a":"b"}}`, 400, "State cannot be changed"},
+		{"a state", `{"Provider":"consul","State":{"a":"b"}}`, 400, "Provider State is read-only"},
 		{"no JSON", `x`, 400, "Request decode failed"},
 		{"an unknown member", `{"Provider":"consul","Confg":{}}`, 400, `Request decode failed: json: unknown field "Confg"`},
 		{"no body", ``, 400, "Request decode failed"},

@@ -23,10 +23,11 @@ func (d duration) MarshalJSON() ([]byte, error) {
 	return []byte(strconv.Quote(time.Duration(d).String())), nil
 }
 
-// UnmarshalJSON implements json.Unmarshaler. Null does not change the value.
+// UnmarshalJSON implements json.Unmarshaler. Null is zero, as in Consul.
 func (d *duration) UnmarshalJSON(b []byte) error {
 	s := string(b)
 	if s == "null" {
+		*d = 0
 		return nil
 	}
 	text, err := strconv.Unquote(s)
@@ -110,7 +111,7 @@ func (a *operatorAPI) handleSetAutopilotConfig(ctx context.Context, r *httpapi.R
 	// Missing fields take their defaults, not the current values.
 	body := newAutopilotConfigJSON(autopilot.DefaultConfig())
 	if err := r.DecodeBody(body, false); err != nil {
-		return nil, err
+		return nil, failure.Newf(failure.BadRequest, "Error parsing autopilot config: %w", err)
 	}
 	change := &autopilot.Change{Config: body.toConfig()}
 	if r.Has("cas") {
