@@ -4,6 +4,8 @@ package differential
 var areas = map[string]func(*generator){
 	"acl":        generateACL,
 	"agent":      generateAgent,
+	"autopilot":  generateAutopilot,
+	"ca":         generateCA,
 	"catalog":    generateCatalog,
 	"config":     generateConfigEntries,
 	"coordinate": generateCoordinates,
@@ -12,6 +14,7 @@ var areas = map[string]func(*generator){
 	"intentions": generateIntentions,
 	"kv":         generateKV,
 	"login":      generateLogin,
+	"peering":    generatePeering,
 	"query":      generateQuery,
 	"session":    generateSessions,
 	"txn":        generateTransactions,

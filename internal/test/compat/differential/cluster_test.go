@@ -45,6 +45,7 @@ func startCluster(t *testing.T, binary string) *cluster {
 		spec := agentproc.Spec{Binary: binary, Dir: filepath.Join(dir, name), Name: name, Bind: addresses[i], Extra: agentSettings(i)}
 		if name == serverName {
 			spec.Server, spec.Expect = true, 1
+			spec.Extra["ports"] = object{"grpc_tls": 8503} // for peering
 		} else {
 			spec.Join = addresses[:1]
 		}

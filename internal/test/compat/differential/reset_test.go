@@ -21,6 +21,9 @@ var cleaners = []struct {
 	{[]string{"/v1/catalog", "/v1/txn"}, deregisterNodes},
 	{[]string{"/v1/config", "/v1/connect/intentions"}, deleteConfigEntries},
 	{[]string{"/v1/acl"}, deleteACLObjects},
+	{[]string{caPath}, resetCA},
+	{[]string{autopilotPath}, resetAutopilot},
+	{[]string{"/v1/peering"}, deletePeerings},
 }
 
 // reset removes what the requests have created.
