@@ -9,7 +9,6 @@ import (
 	"bytes"
 	"encoding/json"
 	"errors"
-	"fmt"
 	"io"
 	"os"
 	"strings"
@@ -156,12 +155,12 @@ func readCAConfig(f *cli.Factory, file string) (*api.CAConfig, error) {
 	if err := json.Unmarshal(data, &config); err != nil {
 		return nil, cli.Failf("Error parsing config file %s: %w", file, err)
 	}
-	// The official client ignores unknown fields, so a misspelled Config silently resets every setting to its default.
+	// The official client ignores unknown fields, so a misspelled Config would reset every setting to its default.
 	d := json.NewDecoder(bytes.NewReader(data))
 	d.DisallowUnknownFields()
 	if err := d.Decode(new(api.CAConfig)); err != nil {
-		fmt.Fprintf(f.Streams.Err, "Warning: %s: ignoring %s; valid fields are Provider, Config, State and "+
-			"ForceWithoutCrossSigning\n", file, strings.TrimPrefix(err.Error(), "json: "))
+		return nil, cli.Failf("Error parsing config file %s: %s; valid fields are Provider, Config, State and "+
+			"ForceWithoutCrossSigning", file, strings.TrimPrefix(err.Error(), "json: "))
 	}
 	if config.Provider == "" {
 		return nil, cli.Failf("Error parsing config file %s: Provider is missing; add \"Provider\": \"consul\"", file)
