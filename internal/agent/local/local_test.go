@@ -457,3 +457,13 @@ func BenchmarkParseService(b *testing.B) {
 		})
 	}
 }
+
+func TestMovedCheckKeepsOnlyItsStatus(t *testing.T) {
+	s := newState(t, "")
+	must(t, s.RegisterCheck(mustParseCheck(t, `{"name":"c","ttl":"1h"}`), local.FromAPI, nil))
+	must(t, s.UpdateTTL("c", api.Warning, "secret"))
+	must(t, s.RegisterService(mustParseService(t, `{"name":"web","check":{"checkid":"c","ttl":"1h"}}`), local.FromAPI, false, nil))
+	if c := s.Check("c"); c.Status != api.Warning || c.Output != "" {
+		t.Errorf("got status %s and output %q, want warning and none", c.Status, c.Output)
+	}
+}

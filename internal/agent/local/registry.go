@@ -184,11 +184,14 @@ func (r *registry) markReregistered(k syncstate.Key, source Source) {
 	}
 }
 
-// putAndStartCheck registers and starts a check. It replaces one with the same id, and keeps its status unless it
-// belonged to a service with another name.
+// putAndStartCheck registers and starts a check. It replaces one with the same id, and keeps its status and output. If
+// it belonged to a service with another name, it keeps only the status, and only if the token is the same.
 func (r *registry) putAndStartCheck(id string, c *checkState) {
 	old := r.checks[id]
 	if old != nil && old.row.ServiceName != c.row.ServiceName {
+		if old.token == c.token {
+			c.row.Status = old.row.Status
+		}
 		r.dropCheck(id)
 		old = nil
 	}
