@@ -293,12 +293,12 @@ func (a *configEntryAPI) listEntries(ctx context.Context, r *httpapi.Request, ki
 		rows, res, err = configentry.List(ws, tx, kind)
 		return res, err
 	})
-	var matches func(*configentry.Row) bool
-	if err == nil {
-		matches, err = compileEntryFilter(kind, rows, r.Query.Get("filter"))
-	}
 	if err != nil {
 		return &httpapi.Response{Meta: &meta}, err
+	}
+	matches, err := compileEntryFilter(kind, rows, r.Query.Get("filter"))
+	if err != nil {
+		return nil, err
 	}
 	body := []byte{'['}
 	for _, row := range rows {

@@ -51,6 +51,9 @@ func TestInvalidBodies(t *testing.T) {
 		{post + `"SourcePartition":"x"}`, "400 Cannot specify a source partition"},
 		{post + `"SourceSamenessGroup":"default"}`, "500 Sources[0].SamenessGroup"},
 		{post + `"JWT":{"Providers":[{"Name":"okta"}]}}`, "400 JWT cannot be set"},
+		{post + `"SourceNS":"x"}`, "400 Invalid SourceNS(x)"},
+		{`PUT /connect/intentions/11111111-1111-1111-1111-111111111111 {"SourceNS":"x"}`, "500 Cannot modify non-existent"},
+		{"DELETE /connect/intentions/", "403"},
 		{put + `"Permissions":[null]}`, "500 Sources[0].Permissions[0].Action must be set"},
 		{put + `"Action":"allow","JWT":{}}`, "200 true"},
 	})

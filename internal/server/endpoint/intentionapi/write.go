@@ -48,27 +48,28 @@ func (b *intentionBody) checkSource() error {
 	return nil
 }
 
-// resolveLegacyNames removes the default namespace from the names in the body. It rejects other namespaces, partitions
-// and peers.
-func (b *intentionBody) resolveLegacyNames() (err error) {
-	for _, n := range []struct{ side, field, namespace, partition string }{
-		{"source", "SourceNS", b.SourceNS, b.SourcePartition},
-		{"destination", "DestinationNS", b.DestinationNS, b.DestinationPartition},
-	} {
-		if n.partition != "" && n.partition != intention.Namespace {
-			return failure.Newf(failure.BadRequest, "Cannot specify a %s partition with this endpoint", n.side)
+// checkPartitions rejects partitions other than the default.
+func (b *intentionBody) checkPartitions() error {
+	for _, p := range [][2]string{{"source", b.SourcePartition}, {"destination", b.DestinationPartition}} {
+		if p[1] != "" && p[1] != intention.Namespace {
+			return failure.Newf(failure.BadRequest, "Cannot specify a %s partition with this endpoint", p[0])
 		}
-		if !isDefault(n.namespace) {
-			return failure.Newf(failure.BadRequest, "Invalid %s(%s): Namespaces is a Consul Enterprise feature", n.field, n.namespace)
+	}
+	return nil
+}
+
+// resolveLegacyNames removes the default namespace from the names in the body. It rejects other namespaces.
+func (b *intentionBody) resolveLegacyNames() (err error) {
+	for _, n := range [][2]string{{"SourceNS", b.SourceNS}, {"DestinationNS", b.DestinationNS}} {
+		if !isDefault(n[1]) {
+			return failure.Newf(failure.BadRequest, "Invalid %s(%s): Namespaces is a Consul Enterprise feature", n[0], n[1])
 		}
 	}
 	if b.SourceName, err = parseNameToWrite("SourceName", b.SourceName); err != nil {
 		return err
 	}
-	if b.DestinationName, err = parseNameToWrite("DestinationName", b.DestinationName); err != nil {
-		return err
-	}
-	return b.checkSource()
+	b.DestinationName, err = parseNameToWrite("DestinationName", b.DestinationName)
+	return err
 }
 
 // checkJWT rejects a JWT requirement that e does not already have: ignoring it would allow requests without a JWT.
@@ -211,19 +212,22 @@ func (a *intentionAPI) handleDeleteIntention(ctx context.Context, r *httpapi.Req
 
 // The routes below identify an intention by its ID.
 
+// errNoDestination is returned if there is no destination on which to check the token's permissions.
+var errNoDestination = failure.New(failure.PermissionDenied, failure.TextPermissionDenied)
+
 func (a *intentionAPI) handleCreateLegacyIntention(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
 	b := &intentionBody{}
 	if err := r.DecodeBody(b, false); err != nil {
 		return nil, failure.Newf(failure.Invalid, "Failed to decode request body: %v", err) //nolint:errorlint // Consul returns 500
 	}
-	if err := b.resolveLegacyNames(); err != nil {
+	if err := cmp.Or(b.checkPartitions(), b.resolveLegacyNames(), b.checkSource()); err != nil {
 		return nil, err
 	}
 	if b.ID != "" {
 		return nil, failure.New(failure.Invalid, "ID must be empty when creating a new intention")
 	}
 	if b.DestinationName == "" {
-		return nil, failure.New(failure.PermissionDenied, failure.TextPermissionDenied)
+		return nil, errNoDestination
 	}
 	if err := authz.Require(ctx, a.Authz, r.Options.Token, authz.Intention, b.DestinationName, authz.Write); err != nil {
 		return nil, err
@@ -341,10 +345,7 @@ func (a *intentionAPI) handleGetIntentionByID(ctx context.Context, r *httpapi.Re
 
 func (a *intentionAPI) handleUpdateIntentionByID(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
 	b := &intentionBody{}
-	if err := r.DecodeBody(b, false); err != nil {
-		return nil, err
-	}
-	if err := b.resolveLegacyNames(); err != nil {
+	if err := cmp.Or(r.DecodeBody(b, false), b.checkPartitions(), b.checkSource()); err != nil {
 		return nil, err
 	}
 	id, err := parsePathID(r, failure.Invalid, "Intention lookup failed: ")
@@ -353,6 +354,9 @@ func (a *intentionAPI) handleUpdateIntentionByID(ctx context.Context, r *httpapi
 	}
 	old, err := a.findWritableByID(ctx, r, id, "modify")
 	if err != nil {
+		return nil, err
+	}
+	if err := b.resolveLegacyNames(); err != nil {
 		return nil, err
 	}
 	if b.DestinationName != old.DestinationName {
@@ -373,6 +377,9 @@ func (a *intentionAPI) handleUpdateIntentionByID(ctx context.Context, r *httpapi
 }
 
 func (a *intentionAPI) handleDeleteIntentionByID(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+	if r.PathValue("id") == "" {
+		return nil, errNoDestination
+	}
 	id, err := parsePathID(r, failure.Invalid, "Intention lookup failed: ")
 	if err != nil {
 		return nil, err
