@@ -227,7 +227,24 @@ func (g *generator) configEntry(kind, name string) object {
 	if e, err := entry.New(kind); err == nil && g.chance(60) {
 		g.changeField(o, reflect.TypeOf(e))
 	}
+	fillSplitHeaders(o)
 	return o
+}
+
+// fillSplitHeaders gives all header changes in a splitter both maps. Consul crashes if nested splitters use only one
+// each.
+func fillSplitHeaders(splitter object) {
+	splits, _ := splitter["Splits"].([]any)
+	for _, split := range splits {
+		for _, member := range split.(object) {
+			changes, ok := member.(object)
+			for _, name := range []string{"Add", "Set"} {
+				if ok && changes[name] == nil {
+					changes[name] = object{"a": "c"}
+				}
+			}
+		}
+	}
 }
 
 // readEntries reads one entry or, if name is empty, all entries of a kind.

@@ -51,8 +51,8 @@ func generateIntentions(g *generator) {
 		g.add("GET /v1/config/service-intentions/%s", nil, destination)
 	case n < 28:
 		g.add("POST /v1/connect/intentions", g.intentionBody(destination)).save("intention-" + destination)
-	case n < 30:
-		g.add("POST /v1/connect/intentions", g.intentionBody(g.intentionName()))
+	case n < 30: // Consul cannot delete an entry whose name starts with a slash
+		g.add("POST /v1/connect/intentions", g.intentionBody(strings.TrimPrefix(g.intentionName(), "/")))
 	case n < 37:
 		g.add("PUT /v1/connect/intentions/%s", g.intentionBody(destination), id)
 	case n < 42:
