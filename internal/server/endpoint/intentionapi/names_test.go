@@ -71,6 +71,7 @@ func TestMetaOfLegacyIntentionIsNotLost(t *testing.T) {
 		{"PUT" + exact + ` {"Action":"allow"}`, rejected},
 		{"GET" + byID, `"Meta":{"k":"v"}`},
 		{"PUT" + byID + ` {"SourceName":"default/c","DestinationName":"default/db","Action":"deny"}`, "200"},
+		{"PUT" + byID + ` {"DestinationNS":"x","DestinationName":"db"}`, `500 Invalid destination namespace "x"`},
 		{"GET" + byID, `"SourceName":"c"`},
 		{"DELETE" + exact, "200 true"},
 	})

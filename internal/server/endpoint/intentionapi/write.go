@@ -58,12 +58,21 @@ func (b *intentionBody) checkPartitions() error {
 	return nil
 }
 
-// resolveLegacyNames removes the default namespace from the names in the body. It rejects other namespaces.
-func (b *intentionBody) resolveLegacyNames() (err error) {
+// checkNamespaces rejects namespaces other than the default in a new intention.
+func (b *intentionBody) checkNamespaces() error {
 	for _, n := range [][2]string{{"SourceNS", b.SourceNS}, {"DestinationNS", b.DestinationNS}} {
 		if !isDefault(n[1]) {
 			return failure.Newf(failure.BadRequest, "Invalid %s(%s): Namespaces is a Consul Enterprise feature", n[0], n[1])
 		}
+	}
+	return nil
+}
+
+// resolveLegacyNames removes the default namespace from the names in the body. It rejects other namespaces.
+func (b *intentionBody) resolveLegacyNames() (err error) {
+	from, to := serviceName{namespace: b.SourceNS}, serviceName{namespace: b.DestinationNS}
+	if err := cmp.Or(from.checkNamespace("source namespace"), to.checkNamespace("destination namespace")); err != nil {
+		return err
 	}
 	if b.SourceName, err = parseNameToWrite("SourceName", b.SourceName); err != nil {
 		return err
@@ -212,22 +221,25 @@ func (a *intentionAPI) handleDeleteIntention(ctx context.Context, r *httpapi.Req
 
 // The routes below identify an intention by its ID.
 
-// errNoDestination is returned if there is no destination on which to check the token's permissions.
-var errNoDestination = failure.New(failure.PermissionDenied, failure.TextPermissionDenied)
+// denyMissingDestination returns the error for a write without a destination on which to check permissions.
+func (a *intentionAPI) denyMissingDestination(ctx context.Context, r *httpapi.Request) error {
+	_, err := a.Authz.Resolve(ctx, r.Options.Token)
+	return cmp.Or(err, failure.New(failure.PermissionDenied, failure.TextPermissionDenied))
+}
 
 func (a *intentionAPI) handleCreateLegacyIntention(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
 	b := &intentionBody{}
 	if err := r.DecodeBody(b, false); err != nil {
 		return nil, failure.Newf(failure.Invalid, "Failed to decode request body: %v", err) //nolint:errorlint // Consul returns 500
 	}
-	if err := cmp.Or(b.checkPartitions(), b.resolveLegacyNames(), b.checkSource()); err != nil {
+	if err := cmp.Or(b.checkPartitions(), b.checkNamespaces(), b.resolveLegacyNames(), b.checkSource()); err != nil {
 		return nil, err
 	}
 	if b.ID != "" {
 		return nil, failure.New(failure.Invalid, "ID must be empty when creating a new intention")
 	}
 	if b.DestinationName == "" {
-		return nil, errNoDestination
+		return nil, a.denyMissingDestination(ctx, r)
 	}
 	if err := authz.Require(ctx, a.Authz, r.Options.Token, authz.Intention, b.DestinationName, authz.Write); err != nil {
 		return nil, err
@@ -378,7 +390,7 @@ func (a *intentionAPI) handleUpdateIntentionByID(ctx context.Context, r *httpapi
 
 func (a *intentionAPI) handleDeleteIntentionByID(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
 	if r.PathValue("id") == "" {
-		return nil, errNoDestination
+		return nil, a.denyMissingDestination(ctx, r)
 	}
 	id, err := parsePathID(r, failure.Invalid, "Intention lookup failed: ")
 	if err != nil {
