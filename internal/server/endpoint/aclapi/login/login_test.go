@@ -258,6 +258,14 @@ func TestClaimsAreOnlyData(t *testing.T) {
 	}
 }
 
+func TestMissingClaimDoesNotMatch(t *testing.T) {
+	m := authenticator(t, login.JWT, jwtSettings("JWKSURL", "http://127.0.0.1"))
+	rule := &acl.BindingRule{BindType: "role", BindName: "admin", Selector: `value.team matches "^ops"`}
+	if g, err := new(login.Identity).Grants(m, []*acl.BindingRule{rule}, "dc1"); !g.Empty() || err != nil {
+		t.Errorf("%s without claims: got %+v, %v; want no grants", rule.Selector, g, err)
+	}
+}
+
 func TestGrants(t *testing.T) {
 	m := authenticator(t, login.JWT, jwtSettings("JWKSURL", "http://127.0.0.1"))
 	id := &login.Identity{Value: map[string]string{"name": "Web", "team": "ops"}, List: map[string][]string{"groups": {"a", "b"}}}
