@@ -186,6 +186,7 @@ func registerFullObjects(t *testing.T, v *testAgent) {
 	r := filled[api.CatalogRegistration]("Check", "SkipNodeUpdate", "Connect", "ContentHash", "Required", "Protocol")
 	r.ID, r.Service.Kind = "11111111-2222-3333-4444-555555555555", api.ServiceKindConnectProxy
 	r.Service.Proxy.Expose.Paths[0].Protocol = "http"
+	r.Service.Proxy.Upstreams[0].DestinationType = api.UpstreamDestTypeService
 	_, err := v.api.Catalog().Register(r, nil)
 	must(t, err)
 	for _, kind := range []api.ServiceKind{api.ServiceKindIngressGateway, api.ServiceKindMeshGateway} {
@@ -195,7 +196,7 @@ func registerFullObjects(t *testing.T, v *testAgent) {
 	}
 	proxy := filled[api.AgentServiceConnectProxyConfig]("Required", "Mode", "Protocol", "Type", "JSONFormat", "Path", "Paths",
 		"LocalServicePorts", "LocalServiceSocketPath", "DestinationType", "DestinationPort", "LocalBindSocketPath")
-	registerService(t, v, &api.AgentServiceRegistration{
+	err = v.api.Agent().ServiceRegister(&api.AgentServiceRegistration{
 		Name:     "local",
 		Kind:     api.ServiceKindConnectProxy,
 		Port:     3,
@@ -205,6 +206,7 @@ func registerFullObjects(t *testing.T, v *testAgent) {
 		Locality: r.Locality,
 		Check:    &api.AgentServiceCheck{TTL: "1h"},
 	})
+	must(t, err)
 	eventually(t, "the agent syncs its service", func() error {
 		if len(fetchRows(t, v, "/v1/health/checks/local", "", "")) == 0 {
 			return io.EOF
