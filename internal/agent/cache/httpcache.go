@@ -132,7 +132,7 @@ func (s *Store) Get(ctx context.Context, r *httpapi.Request, remote bool) (*http
 	if cached {
 		header = cacheHitHeader(age)
 	}
-	return q.buildResponse(e, v, header, query.Stale)
+	return q.buildResponse(r, e, v, header, query.Stale)
 }
 
 func cacheHitHeader(age time.Duration) http.Header {
@@ -178,7 +178,7 @@ func (s *Store) serveBlockingQuery(ctx context.Context, r *httpapi.Request, q ca
 	if o.Cached {
 		header = cacheHitHeader(e.versionAge(v))
 	}
-	return q.buildResponse(e, v, header, mode)
+	return q.buildResponse(r, e, v, header, mode)
 }
 
 // awaitLinearizableRead waits until a linearizable read has confirmed the entry. It returns false if this times out or
@@ -251,7 +251,8 @@ func (e *entry) awaitIndex(ctx context.Context, w blockingState, p query.Parking
 }
 
 // buildResponse returns the response for a version.
-func (q *cacheRequest) buildResponse(e *entry, v *version, header http.Header, mode query.Mode) (*httpapi.Response, error) {
+func (q *cacheRequest) buildResponse(r *httpapi.Request, e *entry, v *version, header http.Header, mode query.Mode) (*httpapi.Response, error) {
+	r.Visible(!v.filtered)
 	resp := &httpapi.Response{Header: header, Shared: v.body}
 	if q.indexed {
 		failing := e.failingFor()
@@ -289,7 +290,7 @@ func (s *Store) GetStale(r *httpapi.Request) *httpapi.Response {
 		return nil
 	}
 	e.markUsed()
-	resp, err := q.buildResponse(e, v, cacheHitHeader(age), query.Stale)
+	resp, err := q.buildResponse(r, e, v, cacheHitHeader(age), query.Stale)
 	if err != nil {
 		return nil
 	}

@@ -19,6 +19,7 @@ import (
 	"github.com/ctl-sh/ctl/internal/server/endpoint"
 	"github.com/ctl-sh/ctl/internal/server/endpoint/catalogapi"
 	"github.com/ctl-sh/ctl/internal/state/acl/authz"
+	"github.com/ctl-sh/ctl/internal/state/acl/rules/rulestest"
 	"github.com/ctl-sh/ctl/internal/state/catalog"
 	"github.com/ctl-sh/ctl/internal/state/query"
 	"github.com/ctl-sh/ctl/internal/state/store"
@@ -532,6 +533,29 @@ func TestTokensHaveSeparateEntries(t *testing.T) {
 		p.expectResponse(onWeb+"?cached", "HIT", "0", "", "X-Consul-Token", "secret")
 		if n := p.store.Len(); n != 2 {
 			t.Errorf("%d views", n)
+		}
+	})
+}
+
+func TestCacheReportsResultsHiddenByACLs(t *testing.T) {
+	runWithAgentPair(t, nil, func(t *testing.T, p *agentPair) {
+		p.registerAll(webOne, webTwo)
+		policy := &rulestest.Policy{Rules: `node "n1" { policy = "read" } service "web" { policy = "read" }`}
+		deps := endpoint.Deps{Datacenter: "dc1", DB: p.db, Reader: query.New(query.Config{DB: p.db, Freshness: p}), Authz: policy}
+		var err error
+		p.server, err = httpapi.NewMux(httpapi.Config{Routes: catalogapi.New(deps, catalogapi.Config{}).Routes, Dispatcher: localDispatcher{}})
+		if err != nil {
+			t.Fatal(err)
+		}
+		for target, want := range map[string]string{
+			onWeb + "?cached":            "true",
+			onWeb + "?index=1":           "true",
+			"/v1/health/node/n2?index=1": "true",
+			"/v1/health/node/n1?index=1": "",
+		} {
+			if got := p.get(target, "X-Consul-Token", "secret").Header().Get("X-Consul-Results-Filtered-By-ACLs"); got != want {
+				t.Errorf("%s: got header %q, want %q", target, got, want)
+			}
 		}
 	})
 }

@@ -265,6 +265,7 @@ type reply struct {
 	*content
 	index       uint64
 	restored    string // identifies the last snapshot restore; empty if there was none
+	filtered    bool   // ACLs hid some results
 	knownLeader bool
 	lastContact time.Duration
 }
@@ -283,6 +284,7 @@ func (s *Store) fetchReply(ctx context.Context, k key, waitIndex uint64, allowSt
 	}
 	r := reply{index: resp.Index, knownLeader: resp.KnownLeader, lastContact: resp.LastContact}
 	r.restored = resp.Header.Get(api.RestoreIndexHeader)
+	r.filtered = resp.IsFiltered()
 	r.content, err = decodeContent(k, resp.Body, old)
 	return r, err
 }
