@@ -129,7 +129,7 @@ resource "consul_service" "external" {
   port    = 5432
   tags    = ["primary"]
   meta    = { version = "15" }
-  weights = { passing = 3, warning = 1 }
+  weights = { passing = 3, warning = 2 }
   check {
     check_id                          = "tf-db"
     name                              = "Database"
@@ -207,7 +207,13 @@ resource "consul_config_entry" "proxy_defaults" {
 resource "consul_config_entry_service_defaults" "web" {
   name     = "tf-web"
   protocol = "http"
-  expose {}
+  # The provider reads these three blocks back even if they are empty.
+  expose { checks = true }
+  mesh_gateway { mode = "local" }
+  transparent_proxy {
+    dialed_directly        = true
+    outbound_listener_port = 15001
+  }
 }
 
 resource "consul_config_entry_service_resolver" "web" {
