@@ -71,6 +71,7 @@ func (c *comparer) compare(r *request, consul, ctl response) []difference {
 	case consul.status == 0 || consul.status/100 == 3:
 	case aIsJSON && bIsJSON:
 		c.compareValues("", a, b)
+	case consul.status == 500 && slices.Contains(r.volatilePaths, fieldError):
 	case consul.status >= 400:
 		want, got := c.normalizeText(consulSide, consul.body), c.normalizeText(ctlSide, ctl.body)
 		if !errorsMatch(want, got) {

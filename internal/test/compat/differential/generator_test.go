@@ -107,7 +107,8 @@ func (r *request) unordered(paths ...string) *request {
 	return r
 }
 
-// volatile compares the values at the JSON paths only for being set. Use it only where Consul's values are random.
+// volatile compares the values at the JSON paths only for being set; fieldError stands for the text of an error with
+// status 500. Use it only where Consul's values are random.
 func (r *request) volatile(paths ...string) *request {
 	r.volatilePaths = append(r.volatilePaths, paths...)
 	return r

@@ -135,7 +135,8 @@ func generateLogin(g *generator) {
 	case n < 91:
 		body := object{"AuthMethod": g.authMethodName(), "BearerToken": g.bearerToken()}
 		g.set(body, 30, "Meta", object{"a": "<b>"}, object{})
-		r = g.add("POST /v1/acl/login", g.mutate(5, body)).as(anonymous).save("login")
+		// If several binding rules fail, their random IDs decide which one the error names.
+		r = g.add("POST /v1/acl/login", g.mutate(5, body)).as(anonymous).save("login").volatile(fieldError)
 	case n < 95:
 		r = g.add("GET /v1/acl/tokens?authmethod=%s", nil, g.pick("m1", "M1", "m2")).unordered("")
 	default:
