@@ -3,7 +3,6 @@ package api
 import (
 	"cmp"
 	"fmt"
-	"net"
 	"slices"
 	"strconv"
 	"strings"
@@ -94,7 +93,7 @@ func checkUpstreams[C any](v *violations, upstreams []Upstream[C]) {
 		destinations[destination] = true
 		address := u.LocalBindSocketPath
 		if address == "" {
-			address = net.JoinHostPort(cmp.Or(u.LocalBindAddress, "127.0.0.1"), strconv.Itoa(u.LocalBindPort))
+			address = cmp.Or(u.LocalBindAddress, "127.0.0.1") + ":" + strconv.Itoa(u.LocalBindPort)
 		}
 		v.addIf(addresses[address] && !u.CentrallyConfigured,
 			"upstreams cannot contain duplicates by local bind address and port or unix path; %q is specified twice", address)
