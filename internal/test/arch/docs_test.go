@@ -59,14 +59,15 @@ var (
 	fence      = regexp.MustCompile("(?ms)^ *```.*?^ *```")
 	inlineCode = regexp.MustCompile("`[^`\n]*`")
 	link       = regexp.MustCompile(`\]\(([^)\s]+)\)|\b(?:src|srcset)="([^"]+)"`) // a link, or an HTML image
+	comment    = regexp.MustCompile(`(?s)<!--.*?-->`)
 	title      = regexp.MustCompile(`(?m)^#+ +(.+)$`)
 )
 
-// linkTargets returns the targets of the page's links, without text in code that looks like a link.
+// linkTargets returns the targets of the page's links, without text in code or comments that looks like a link.
 func (p page) linkTargets() []string {
 	prose := inlineCode.ReplaceAllString(fence.ReplaceAllString(p.text, ""), "")
 	var to []string
-	for _, m := range link.FindAllStringSubmatch(prose, -1) {
+	for _, m := range link.FindAllStringSubmatch(comment.ReplaceAllString(prose, ""), -1) {
 		to = append(to, m[1]+m[2])
 	}
 	return to
