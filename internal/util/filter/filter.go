@@ -18,6 +18,8 @@ import (
 	"strings"
 
 	"github.com/hashicorp/go-bexpr/grammar"
+
+	"github.com/ctl-sh/ctl/internal/util/lazyregexp"
 )
 
 const (
@@ -107,11 +109,29 @@ func parseExpression(expression string) (grammar.Expression, error) {
 	if len(expression) > maxLength {
 		return nil, fmt.Errorf("expression is %d bytes long, the limit is %d", len(expression), maxLength)
 	}
-	ast, err := grammar.Parse("", []byte(expression), grammar.MaxExpressions(maxSteps))
+	ast, err := grammar.Parse("", []byte(escapeLeadingSlashes(expression)), grammar.MaxExpressions(maxSteps))
 	if err != nil {
 		return nil, err
 	}
 	return ast.(grammar.Expression), nil
+}
+
+// quotedText matches a string, with the operator before or after it that makes it a value rather than a selector.
+var quotedText = lazyregexp.New(`(=|\bmatches|\bcontains)?\s*("[^"]*"|` + "`[^`]*`" + `)(\s+(?:not\s+)?in\b)?`)
+
+// escapeLeadingSlashes rewrites values such as "/health". The grammar would read them as JSON pointers, and drop the
+// slash.
+func escapeLeadingSlashes(expression string) string {
+	if !strings.Contains(expression, `"/`) {
+		return expression
+	}
+	return quotedText().ReplaceAllStringFunc(expression, func(text string) string {
+		parts := quotedText().FindStringSubmatch(text)
+		if parts[1]+parts[3] == "" || !strings.HasPrefix(parts[2], `"/`) {
+			return text
+		}
+		return strings.Replace(text, `"/`, `"\x2f`, 1)
+	})
 }
 
 func compileNode(row reflect.Type, e grammar.Expression) (predicate, error) {

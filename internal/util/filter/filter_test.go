@@ -91,6 +91,18 @@ func TestMatch(t *testing.T) {
 	}
 }
 
+func TestValuesWithLeadingSlash(t *testing.T) {
+	r := &row{Name: "/a/b", Tags: []string{"/a"}, Meta: labels{"/k": `= "/x"`}}
+	for _, expression := range []string{
+		`Name == "/a/b"`, `Name != "a/b"`, `"/Name"=="/a/b"`, `"/a" in Tags`, `"/a" in "/Tags"`, `"/b" not in Tags`,
+		`Tags contains "/a"`, `Name not matches "/a/b/"`, "Meta[\"/k\"] == `= \"/x\"`",
+	} {
+		if f, err := filter.Compile[row](expression); err != nil || !f.Match(r) {
+			t.Errorf("%s: got error %v or no match, want a match for %+v", expression, err, r)
+		}
+	}
+}
+
 func TestCompileRejects(t *testing.T) {
 	for _, c := range []struct{ name, expression, text string }{
 		{"unknown selector", `Nope == 1`, `Selector "Nope" is not valid`},
