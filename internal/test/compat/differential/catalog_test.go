@@ -221,6 +221,9 @@ func generateCatalog(g *generator) {
 		g.linkServicesToGateway()
 	default:
 		r := g.readCatalog().query(g.readOptions())
+		if strings.Contains(r.path, "passing") {
+			r.unordered("") // Consul fills the place of a failing instance with the last one
+		}
 		if strings.HasPrefix(r.path, "/v1/health/") && strings.Contains(r.path, "index=1") {
 			r.eventually() // Consul's client agents answer from a stream, which lags
 		}
