@@ -25,9 +25,10 @@ var (
 
 func TestDifferential(t *testing.T) {
 	ctl := ctlBinary(t)
-	reference, rules := ctl, []*rule(nil)
+	// Some rules accept differences in timing, which two ctl clusters have too.
+	reference, rules := ctl, readRules(t)
 	if *consulFlag != "" {
-		reference, rules = lookPath(t, *consulFlag), readRules(t)
+		reference = lookPath(t, *consulFlag)
 	}
 	show, err := regexp.Compile(*showFlag)
 	if err != nil {
