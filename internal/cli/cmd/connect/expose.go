@@ -33,10 +33,17 @@ intention that allows traffic from the gateway to the service. The config entry
 and the listener are created if they do not exist.
 
 An existing intention that denies this traffic is changed to allow it. An
-intention with L7 permissions is left unchanged.`,
-		Example: "ctl connect expose -service mysql -ingress-gateway front -port 3306",
-		Args:    cli.IgnoreArguments,
-		RunE:    func(cmd *cobra.Command, _ []string) error { return o.run(cmd) },
+intention with L7 permissions is left unchanged.
+
+For an HTTP or gRPC listener, first set the same protocol in the service's
+service-defaults config entry.
+
+With ACLs, this requires mesh:write, service:read on the gateway and on every
+service in its entry, and intentions = "write" on the exposed service.`,
+		Example: `ctl connect expose -service mysql -ingress-gateway front -port 3306
+ctl connect expose -service web -ingress-gateway front -port 80 -protocol http -host example.com`,
+		Args: cli.IgnoreArguments,
+		RunE: func(cmd *cobra.Command, _ []string) error { return o.run(cmd) },
 	}
 	flags := cmd.Flags()
 	flags.StringVar(&o.service, "service", "", "`NAME` of the service to expose (required)")
@@ -70,7 +77,11 @@ func (o *exposeOptions) run(cmd *cobra.Command) error {
 	if err := o.updateGateway(cmd.Context(), client); err != nil {
 		return err
 	}
-	return o.allowTraffic(cmd, client)
+	if err := o.allowTraffic(cmd, client); err != nil {
+		cli.Warnf(cmd, "the listener was added without its intention; fix the error and run the command again")
+		return err
+	}
+	return nil
 }
 
 // updateGateway adds the service to the gateway's config entry. It retries if the entry changes concurrently.
