@@ -2,8 +2,6 @@ package kvapi
 
 import (
 	"context"
-	"path"
-	"strings"
 
 	"github.com/ctl-sh/ctl/internal/httpapi"
 	"github.com/ctl-sh/ctl/internal/state/acl/authz"
@@ -11,23 +9,6 @@ import (
 	"github.com/ctl-sh/ctl/internal/state/query"
 	"github.com/ctl-sh/ctl/internal/state/store"
 )
-
-// cleanKey returns the key to which Consul redirects a request for key: without empty and dot segments. It returns key
-// if ".." leads out of the KV store.
-func cleanKey(key string) string {
-	if !strings.HasPrefix(key, "/") && !strings.HasPrefix(key, ".") && !strings.Contains(key, "//") && !strings.Contains(key, "/.") {
-		return key
-	}
-	const root = "/v1/kv/"
-	clean, ok := strings.CutPrefix(path.Clean(root+key)+"/", root)
-	switch {
-	case !ok:
-		return key
-	case strings.HasSuffix(key, "/"):
-		return clean
-	}
-	return strings.TrimSuffix(clean, "/")
-}
 
 // handleReadUncleanKey serves a read of a key or prefix such as "a//b", which programs build by joining "a/" and "/b".
 // It reads key if that exists, and otherwise clean, which is what they find in Consul. A blocking query watches both.

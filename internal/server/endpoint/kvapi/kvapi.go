@@ -87,7 +87,7 @@ func (a *kvAPI) handleGetOrListKeys(ctx context.Context, r *httpapi.Request) (*h
 			return a.handleListPage(ctx, r, key)
 		}
 	}
-	if clean := cleanKey(key); clean != key {
+	if clean := kv.CleanKey(key); clean != key {
 		return a.handleReadUncleanKey(ctx, r, key, clean)
 	}
 	return a.handleRead(ctx, r, key)
