@@ -12,7 +12,6 @@ import (
 	"github.com/ctl-sh/ctl/internal/state/acl/authz"
 	"github.com/ctl-sh/ctl/internal/util/failure"
 	"github.com/ctl-sh/ctl/internal/util/hclfile"
-	"github.com/ctl-sh/ctl/internal/util/lazyregexp"
 	"github.com/ctl-sh/ctl/internal/util/suggest"
 )
 
@@ -107,28 +106,10 @@ func topLevelKeywords() (all []string) {
 // maxDepth is the maximum number of nested brackets. Rules need 3; the time to parse them doubles with each.
 const maxDepth = 8
 
-// stringOrCommentRegexp matches the parts of a text in which brackets do not count.
-var stringOrCommentRegexp = lazyregexp.New(`"(\\.|[^"\\\n])*"|(#|//).*|(?s:/\*.*?\*/)`)
-
-// maxBracketDepth returns the deepest bracket nesting in text, outside of strings and comments.
-func maxBracketDepth(text string) (maxSeen int) {
-	open := 0
-	for _, c := range stringOrCommentRegexp().ReplaceAllString(text, "") {
-		switch c {
-		case '[', '{':
-			open++
-			maxSeen = max(maxSeen, open)
-		case ']', '}':
-			open = max(open-1, 0)
-		}
-	}
-	return maxSeen
-}
-
 // Parse parses a policy's rules, in HCL or JSON, and returns them in source order. It fails with failure.Invalid,
 // reporting the line and column of the first error.
 func Parse(text string) ([]Rule, error) {
-	if n := maxBracketDepth(text); n > maxDepth {
+	if n := hclfile.BracketDepth(text); n > maxDepth {
 		return nil, failure.Newf(failure.Invalid, "Failed to parse ACL rules: %d nested brackets exceed the limit of %d", n, maxDepth)
 	}
 	var report hclfile.Report

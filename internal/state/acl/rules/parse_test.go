@@ -35,6 +35,9 @@ func TestInvalidRulesAreRejected(t *testing.T) {
 		{`{"acl":"read"} {"operator":"deny"}`, "Failed to parse ACL rules: At 1:16"},
 		{`key "a" { policy = "" }`, "missing the policy field"},
 		{"# ]]]]\nx = [[[[[[[[[1]]]]]]]]]", "nested brackets"},
+		{"a = <<E\n/*\nE\nx = [[[[[[[[[1]]]]]]]]] # */", "nested brackets"},
+		{`a = "${"}" x = [[[[[[[[[1]]]]]]]]] # "`, "Failed to parse ACL rules"},
+		{`{"a":"${","x":[[[[[[[[[1]]]]]]]]]}`, "nested brackets"},
 	} {
 		_, err := Parse(c.text)
 		if err == nil || !strings.Contains(err.Error(), c.want) || !failure.Is(err, failure.Invalid) {
