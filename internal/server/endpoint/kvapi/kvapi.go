@@ -206,6 +206,11 @@ func (a *kvAPI) handlePutKey(ctx context.Context, r *httpapi.Request) (*httpapi.
 	if err := authz.Require(ctx, a.Authz, r.Options.Token, authz.Key, key, authz.Write); err != nil {
 		return nil, err
 	}
+	if clean := kv.CleanKey(key); clean != key { // readers of key get clean until key exists
+		if err := authz.Require(ctx, a.Authz, r.Options.Token, authz.Key, clean, authz.Write); err != nil {
+			return nil, err
+		}
+	}
 	c := kv.Change{Op: kv.Set, Key: key}
 	if len(r.Body) > 0 {
 		c.Value = r.Body

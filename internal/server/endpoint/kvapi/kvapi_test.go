@@ -213,6 +213,8 @@ func TestAuthorization(t *testing.T) {
 		{"GET", "secret/../open?raw", 200, "v"},
 		{"PUT", "secret/a", 403, ""},
 		{"PUT", "secret/a?cas=0", 403, ""},
+		{"PUT", "x/../secret/a", 403, ""},
+		{"PUT", "x//a", 200, "true"},
 		{"DELETE", "secret/a", 403, ""},
 		{"DELETE", "secret/?recurse", 403, ""},
 		{"DELETE", "?recurse", 403, ""},

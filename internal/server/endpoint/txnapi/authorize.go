@@ -8,6 +8,7 @@ import (
 	"github.com/ctl-sh/ctl/internal/server/endpoint/catalogapi"
 	"github.com/ctl-sh/ctl/internal/state/acl/authz"
 	"github.com/ctl-sh/ctl/internal/state/catalog"
+	"github.com/ctl-sh/ctl/internal/state/kv"
 	"github.com/ctl-sh/ctl/internal/state/store"
 	"github.com/ctl-sh/ctl/internal/state/txn"
 	"github.com/ctl-sh/ctl/internal/util/failure"
@@ -92,6 +93,10 @@ func (p *authorizedTxn) authorizeKVOp(opIndex int) error {
 		access = authz.Read
 	case txn.DeleteTree:
 		allow = p.auth.AllowPrefix
+	case txn.Set, txn.CAS, txn.Lock, txn.Unlock:
+		if clean := kv.CleanKey(o.Key); clean != o.Key && !allow(authz.Key, clean, access) { // as for PUT /v1/kv
+			return authz.DeniedError(p.auth, authz.Key, clean, access)
+		}
 	default:
 	}
 	if !allow(authz.Key, o.Key, access) {

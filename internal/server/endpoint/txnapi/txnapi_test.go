@@ -334,6 +334,7 @@ func TestPermissions(t *testing.T) {
 		`{"Node":{"Verb":"set","Node":{"Node":"open","Address":"a","ID":"40e4a748-2192-161a-0510-9bf59fe950b5"}}}`,
 		`{"Service":{"Verb":"set","Node":"secret-node","Service":{"Service":"web"}}}`,
 		`{"KV":{"Verb":"check-session","Key":"secret/a","Session":"x"}}`, `{"KV":{"Verb":"check-index","Key":"secret/a","Index":1}}`,
+		`{"KV":{"Verb":"set","Key":"x/../secret/b"}}`,
 		`{"KV":{"Verb":"set","Key":"secret/b"}}`, `{"KV":{"Verb":"check-not-exists","Key":"secret/b"}}`, `{"KV":{"Verb":"delete-tree","Key":""}}`,
 		`{"Node":{"Verb":"delete","Node":{"Node":"secret"}}}`, `{"Service":{"Verb":"set","Node":"s1","Service":{"Service":"secret"}}}`,
 		`{"Service":{"Verb":"set","Node":"s1","Service":{"ID":"x","Service":"web"}}}`, `{"Service":{"Verb":"delete","Node":"s1","Service":{"ID":"x","Service":"web"}}}`,
