@@ -265,5 +265,10 @@ func (a *caAPI) handleUpdateConfiguration(ctx context.Context, r *httpapi.Reques
 		a.Logger.Warn("ignoring unknown fields in the CA configuration", "fields", fmt.Sprintf("%.64q", caConfig.Unknown))
 	}
 	caConfig.Settings.ForceWithoutCrossSigning = body.ForceWithoutCrossSigning || body.Snake
-	return &httpapi.Response{}, a.updateConfigAndMaybeRotate(ctx, caConfig, body.Rotate)
+	err = a.updateConfigAndMaybeRotate(ctx, caConfig, body.Rotate)
+	if failure.Is(err, failure.Unsupported) && caConfig.Settings.Written != "" { // older servers store only the values
+		caConfig.Settings.Written = ""
+		err = a.updateConfigAndMaybeRotate(ctx, caConfig, body.Rotate)
+	}
+	return &httpapi.Response{}, err
 }

@@ -358,6 +358,24 @@ func TestConfiguration(t *testing.T) {
 	}
 }
 
+// olderServers rejects the fields of log format 7.
+type olderServers struct{ endpoint.Applier }
+
+func (o olderServers) Apply(ctx context.Context, typ uint8, body codec.Message) (any, error) {
+	if b, ok := body.(store.Extended); ok && b.RequiredFormat() >= 7 {
+		return nil, failure.New(failure.Unsupported, "upgrade the older servers")
+	}
+	return o.Applier.Apply(ctx, typ, body)
+}
+
+func TestConfigurationDuringRollingUpgrade(t *testing.T) {
+	s := startServer(t, func(a *setup) { a.Applier = olderServers{a.Applier} })
+	s.putConfiguration(`{"Provider":"consul","Config":{"LeafCertTTL":"120m"}}`)
+	if w := s.doRequest("GET", "/v1/connect/ca/configuration", "", ""); !strings.Contains(w.Body.String(), `"LeafCertTTL":"2h"`) {
+		t.Errorf("got %s, want the new TTL", w.Body)
+	}
+}
+
 func TestConfigurationPermissions(t *testing.T) {
 	s := startServer(t, func(a *setup) { a.Authz = singlePermission{} })
 	const path = "/v1/connect/ca/configuration"
