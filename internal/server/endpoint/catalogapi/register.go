@@ -250,11 +250,15 @@ func (a *catalogAPI) authorizeAndRegister(ctx context.Context, c *caller, body *
 			return err
 		}
 	}
-	// An agent has validated its services, possibly by the rules of an earlier version. They must stay in the catalog.
-	if reg.Service != nil && c.nodeID == "" {
-		if err := validateService(reg.Node.Node, reg.Service, body.Service.Connect.SidecarService); err != nil {
-			return err
-		}
+	switch {
+	case reg.Service == nil:
+	case a.isAgentOfNode(c, reg.Node.Node): // it may have accepted the service by earlier rules; it must stay in the catalog
+		err = validateServiceMeta(reg.Node.Node, reg.Service)
+	default:
+		err = validateService(reg.Node.Node, reg.Service, body.Service.Connect.SidecarService)
+	}
+	if err != nil {
+		return err
 	}
 	_, err = RetryOutOfScope(func(scope *catalog.Scope) (any, error) {
 		if err := a.authorizeEffects(ctx, c.auth, scope, func(e *catalog.Effects) { e.Register(reg) }); err != nil {
@@ -279,12 +283,18 @@ func (a *catalogAPI) authorizeAndRegister(ctx context.Context, c *caller, body *
 // to create that node. Agents retry a denied write only on their next full sync, but retry this error soon.
 var errJoining = failure.New(failure.Unavailable, "the leader has not registered the agent's node yet; retry the request")
 
-// isJoiningAgent reports whether the caller is the agent of a live gossip member whose node is not in the catalog yet.
-func (a *catalogAPI) isJoiningAgent(c *caller, node string) bool {
+// isAgentOfNode reports whether the caller claims the node ID of the live gossip member with that name.
+func (a *catalogAPI) isAgentOfNode(c *caller, node string) bool {
 	if c.nodeID == "" || a.Member == nil {
 		return false
 	}
-	if id, _, alive := a.Member(node); !alive || !strings.EqualFold(id, c.nodeID) {
+	id, _, alive := a.Member(node)
+	return alive && strings.EqualFold(id, c.nodeID)
+}
+
+// isJoiningAgent reports whether the caller is the agent of a live gossip member whose node is not in the catalog yet.
+func (a *catalogAPI) isJoiningAgent(c *caller, node string) bool {
+	if !a.isAgentOfNode(c, node) {
 		return false
 	}
 	tx, _ := a.DB.Read()

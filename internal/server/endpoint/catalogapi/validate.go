@@ -47,6 +47,10 @@ func validateService(node string, s *catalog.Service, sidecar *sidecarBody) erro
 	if violations := meshViolations(s, sidecar); len(violations) > 0 {
 		return failure.New(failure.Invalid, failure.FormatErrorList(violations[:min(len(violations), maxViolations)]...))
 	}
+	return validateServiceMeta(node, s)
+}
+
+func validateServiceMeta(node string, s *catalog.Service) error {
 	if err := api.ValidateServiceMeta(s.Kind, s.Meta); err != nil {
 		id := cmp.Or(s.ID, s.Service)
 		return failure.Newf(failure.Invalid, "Invalid Service Meta for node %s and serviceID %s: %w", node, id, err)

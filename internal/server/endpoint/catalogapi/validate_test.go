@@ -37,8 +37,13 @@ func TestInvalidServices(t *testing.T) {
 		if w := doRequest(mux, http.MethodPut, "/v1/catalog/register", body); w.Code != 500 || !strings.Contains(w.Body.String(), c.want) {
 			t.Errorf("%s: got %d %s, want 500 %s", body, w.Code, w.Body, c.want)
 		}
-		if w := doRequest(mux, http.MethodPut, "/v1/catalog/register?node-id="+otherID, body); w.Code != 200 {
-			t.Errorf("%s from an agent: got %d %s, want 200", body, w.Code, w.Body)
+		asAgent := "/v1/catalog/register?node-id=" + otherID
+		if w := doRequest(mux, http.MethodPut, asAgent, body); w.Code != 500 {
+			t.Errorf("%s with the ID of no gossip member: got %d %s, want 500", body, w.Code, w.Body)
+		}
+		a.Member = func(string) (string, string, bool) { return otherID, "10.0.0.1", true }
+		if w := doRequest(newMux(t, a), http.MethodPut, asAgent, body); (w.Code == 500) != strings.Contains(c.service, `"Meta"`) {
+			t.Errorf("%s from an agent: got %d %s, want only invalid metadata to be rejected", body, w.Code, w.Body)
 		}
 	}
 }
