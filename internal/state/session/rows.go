@@ -23,8 +23,8 @@ type Session struct {
 	// NodeChecks and ServiceChecks are the checks on which the session depends.
 	NodeChecks    []string       `msg:"h,allownil"`
 	ServiceChecks []ServiceCheck `msg:"s,allownil"`
-	// UpdatesChecks is true if the status of checks of type "session" follows the session. It is false if some server
-	// did not support such checks when the session was created.
+	// UpdatesChecks is true if the status of checks of type "session" follows the session. It is false if the session's
+	// creator lacked node:write, or if some server did not support such checks at the time.
 	UpdatesChecks bool `json:"-" msg:"u,omitempty"`
 	// Time is the creation time in Unix seconds; 0 if unknown.
 	Time        int64  `json:"-" msg:"e,omitempty"`

@@ -123,7 +123,8 @@ func (a *sessionAPI) parseCreateRequest(r *httpapi.Request) (*session.Session, e
 }
 
 // authorizeCreate fails with failure.PermissionDenied unless the token is allowed to create a session and read its
-// checks, whose state the session reveals. serfHealth, the default, needs no permission of its own.
+// checks, whose state the session reveals. serfHealth, the default, needs no permission of its own. It sets
+// UpdatesChecks only with node:write, because such a session changes the health of the node and its services.
 func (a *sessionAPI) authorizeCreate(ctx context.Context, r *httpapi.Request, s *session.Session) error {
 	auth, err := a.Authz.Resolve(ctx, r.Options.Token)
 	if err != nil {
@@ -132,6 +133,8 @@ func (a *sessionAPI) authorizeCreate(ctx context.Context, r *httpapi.Request, s 
 	if !auth.Allow(authz.Session, s.Node, authz.Write) {
 		return authz.DeniedError(auth, authz.Session, s.Node, authz.Write)
 	}
+	_, permissive := auth.(authz.Lenient) // it would record a denial for every session
+	s.UpdatesChecks = permissive || auth.Allow(authz.Node, s.Node, authz.Write)
 	_, err = a.Reader.Read(ctx, query.Options{Mode: query.Stale}, func(_ store.WatchSet, tx *store.Txn) (query.Result, error) {
 		for id := range s.CheckIDs {
 			if id == api.SerfHealthCheckID {

@@ -60,3 +60,22 @@ func TestSessionPermissions(t *testing.T) {
 		})
 	}
 }
+
+func TestOnlyNodeWritersUpdateSessionChecks(t *testing.T) {
+	t.Parallel()
+	for level, want := range map[string]string{"read": "critical", "write": "passing"} {
+		s := newTestCluster(t)
+		s.auth = &rulestest.Policy{Rules: `session "s1" { policy = "write" } node "s1" { policy = "` + level + `" }`}
+		check := &catalog.Check{CheckID: "c", Status: "critical", Type: "session", Definition: []byte(`{"SessionName":"monitor"}`)}
+		registration := &catalog.Registration{Node: catalog.Node{Node: "s1", Address: "a"}, Checks: []*catalog.Check{check}}
+		if _, err := s.Apply(t.Context(), catalog.TypeRegister, registration); err != nil {
+			t.Fatal(err)
+		}
+		w := httptest.NewRecorder()
+		s.mux.ServeHTTP(w, httptest.NewRequest(http.MethodPut, "/v1/session/create", strings.NewReader(`{"Name":"monitor"}`)))
+		tx, _ := s.db.Read()
+		if got, err := catalog.CheckByID(tx, "s1", "c"); w.Code != 200 || err != nil || got.Status != want {
+			t.Errorf("with node:%s: got %d %s and the check %+v (%v), want %s", level, w.Code, w.Body, got, err, want)
+		}
+	}
+}

@@ -64,7 +64,7 @@ func (a *sessionAPI) handleCreateSession(ctx context.Context, r *httpapi.Request
 	if err := a.authorizeCreate(ctx, r, s); err != nil {
 		return nil, err
 	}
-	s.ID, s.Time, s.UpdatesChecks = uuid.NewString(), time.Now().Unix(), true
+	s.ID, s.Time = uuid.NewString(), time.Now().Unix()
 	_, err = a.Applier.Apply(ctx, session.TypeCreate, &session.Creation{Session: *s})
 	if failure.Is(err, failure.Unsupported) { // during a rolling upgrade
 		s.UpdatesChecks = false
