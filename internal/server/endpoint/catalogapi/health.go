@@ -66,7 +66,8 @@ func (a *catalogAPI) serveInstances(ctx context.Context, r *httpapi.Request, tar
 	if err != nil {
 		return nil, err
 	}
-	hidden := want.isAnonymousWithoutReadAccess() || target.Connect && !want.auth.Allow(authz.Service, target.Service, authz.Read)
+	hidden := want.isAnonymousWithoutReadAccess() ||
+		target.Connect && !r.Visible(want.auth.Allow(authz.Service, target.Service, authz.Read))
 	found, resp, err := a.queryHealth(ctx, r, instanceQuery{Target: target, hidden: hidden}, &want.origin)
 	if err == nil {
 		resp.Shared, err = found.instancesResponse(want)
