@@ -295,6 +295,26 @@ func TestGrants(t *testing.T) {
 	}
 }
 
+// Identity providers such as Keycloak name groups by their path.
+func TestSelectorValuesWithLeadingSlash(t *testing.T) {
+	m := authenticator(t, login.JWT, jwtSettings("JWKSURL", "http://127.0.0.1"))
+	for _, group := range []string{"/admins", "/a/b", "/a~1b", "/", "//x"} {
+		id := &login.Identity{Value: map[string]string{"team": group}, List: map[string][]string{"groups": {group}}}
+		for format, want := range map[string]bool{
+			`%q in list.groups`: true, `%q not in list.groups`: false,
+			`list.groups contains %q`: true, `list.groups not contains %q`: false,
+			`value.team == %q`: true, `value.team != %q`: false,
+			`value.team matches %q`: true, `value.team not matches %q`: false,
+		} {
+			rule := &acl.BindingRule{BindType: "service", BindName: "web", Selector: fmt.Sprintf(format, group)}
+			g, err := id.Grants(m, []*acl.BindingRule{rule}, "dc1")
+			if err != nil || (len(g.ServiceIdentities) > 0) != want {
+				t.Errorf("%s: got %+v, %v, want a grant: %t", rule.Selector, g, err, want)
+			}
+		}
+	}
+}
+
 func TestBindingRules(t *testing.T) {
 	m := authenticator(t, login.JWT, jwtSettings("JWKSURL", "http://127.0.0.1"))
 	for _, c := range []struct {
