@@ -29,7 +29,7 @@ func (m *Mux) buildResponse(ctx context.Context, r *Request, route *boundRoute, 
 	case err != nil:
 		a = errorResponse(err)
 	case resp == nil:
-		return &encodedResponse{status: http.StatusOK, contentType: jsonType}
+		return &encodedResponse{status: http.StatusOK}
 	default:
 		a, err = m.encodeResponseBody(ctx, r, resp)
 		switch {
@@ -77,6 +77,7 @@ func (m *Mux) encodeResponseBody(ctx context.Context, r *Request, resp *Response
 	case resp.Body != nil:
 		return a, encodeJSON(a, r, resp.Body)
 	default:
+		a.contentType = resp.ContentType // an empty body is not JSON
 		return a, nil
 	}
 	if r.pretty && a.contentType == jsonType && !resp.Indented {

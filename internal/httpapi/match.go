@@ -44,11 +44,7 @@ func (m *Mux) matchRoute(x *exchange) *encodedResponse {
 	case m.cfg.isPathBlocked(x.path.decoded):
 		return textResponse(http.StatusForbidden, failure.TextBlockedEndpoint)
 	case method == http.MethodOptions:
-		return &encodedResponse{
-			status:      http.StatusOK,
-			contentType: jsonType,
-			allow:       e.allow,
-		}
+		return &encodedResponse{status: http.StatusOK, allow: e.allow}
 	}
 	if x.route = e.routeForMethod(method); x.route == nil {
 		a := textResponse(http.StatusMethodNotAllowed, "method "+method+" not allowed")

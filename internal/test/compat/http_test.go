@@ -128,7 +128,7 @@ func TestHTTPConventions(t *testing.T) {
 		{name: "missing prefix", request: "GET /v1/kv/ground/nothing?keys", wantStatus: 404},
 		{name: "unknown node is null", request: "GET /v1/catalog/node/nobody", wantStatus: 200, wantHeaders: map[string]string{"X-Consul-Effective-Consistency": "leader"}, wantBody: "null"},
 		{name: "unknown service is empty", request: "GET /v1/catalog/service/nothing?stale", wantStatus: 200, wantHeaders: map[string]string{"X-Consul-Effective-Consistency": "stale"}, wantBody: "[]"},
-		{name: "empty response", request: "PUT /v1/agent/reload", wantStatus: 200, wantHeaders: map[string]string{"Content-Type": contentTypeJSON, "Content-Length": "0"}},
+		{name: "empty response", request: "PUT /v1/agent/reload", wantStatus: 200, wantHeaders: map[string]string{"Content-Type": "", "Content-Length": "0"}},
 		{name: "too small for gzip", request: get, header: "Accept-Encoding: gzip\r\n", wantStatus: 200, wantHeaders: map[string]string{"Content-Encoding": ""}, wantBody: compact},
 
 		// parameters

@@ -102,7 +102,7 @@ func (c *comparer) report(field, consul, ctl string) {
 
 func (c *comparer) compareHeaders(consul, ctl response) {
 	a, b := meaningfulHeaders(consul), meaningfulHeaders(ctl)
-	if consul.body == "" || ctl.body == "" {
+	if consul.status/100 == 3 || (consul.body == "") != (ctl.body == "") { // nobody reads the body of a redirect
 		delete(a, "Content-Type")
 		delete(b, "Content-Type")
 	}
