@@ -100,7 +100,7 @@ func (h *handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		http.Error(w, "The web UI only accepts GET and HEAD requests. The HTTP API is available under /v1/.", http.StatusMethodNotAllowed)
 	case r.URL.Path+"/" == h.Path:
 		header.Set("Location", path.Base(h.Path)+"/")
-		w.WriteHeader(http.StatusTemporaryRedirect)
+		w.WriteHeader(http.StatusMovedPermanently)
 	case !ok:
 		http.Error(w, "Invalid URL path: HTTP API paths start with /v1/ and web UI paths start with "+h.Path, http.StatusNotFound)
 	case h.Dir != "":

@@ -158,7 +158,7 @@ func TestMountsRedirects(t *testing.T) {
 			t.Errorf("content path %q: / leads to %q, want %q", path, home, want)
 		}
 	}
-	if r := getUI(t, Settings{}, "/ui"); r.StatusCode != http.StatusTemporaryRedirect || r.Header.Get("Location") != "ui/" {
+	if r := getUI(t, Settings{}, "/ui"); r.StatusCode != http.StatusMovedPermanently || r.Header.Get("Location") != "ui/" {
 		t.Errorf("/ui: %d %q", r.StatusCode, r.Header.Get("Location"))
 	}
 	if r := getUI(t, Settings{}, "/uix"); r.StatusCode != http.StatusNotFound {
