@@ -278,7 +278,7 @@ func (s *autopilotDelegate) toAutopilotServer(server gossip.Server) *raftautopil
 		ID: raft.ServerID(server.RaftID), Name: server.Name, Address: raft.ServerAddress(server.Addr),
 		NodeStatus: toAutopilotStatus(server.Status), Version: version, RaftVersion: server.RaftVersion,
 		NodeType: raftautopilot.NodeVoter, IsLeader: server.RaftID == s.id,
-		Meta: map[string]string{"consul-version": version},
+		Meta: map[string]string{segmentKey: "", "consul-version": version},
 	}
 	return p
 }

@@ -597,7 +597,7 @@ func newConsulServiceEntry(m gossip.Member, s gossip.Server) *catalog.Service {
 		port = int(ap.Port())
 	}
 	version, _, _ := strings.Cut(s.Build, ":")
-	return &catalog.Service{
+	service := &catalog.Service{
 		ID: api.ConsulService, Service: api.ConsulService, Port: port,
 		Weights: catalog.Weights{Passing: 1, Warning: 1},
 		Meta: catalog.Labels{
@@ -610,6 +610,12 @@ func newConsulServiceEntry(m gossip.Member, s gossip.Server) *catalog.Service {
 			"read_replica":          strconv.FormatBool(s.NonVoter),
 		},
 	}
+	for key, port := range map[string]int{"grpc_port": s.GRPCPort, "grpc_tls_port": s.GRPCTLSPort} {
+		if port > 0 {
+			service.Meta[key] = strconv.Itoa(port)
+		}
+	}
+	return service
 }
 
 func (r *reconciler) deregisterNode(ctx context.Context, name string) error {

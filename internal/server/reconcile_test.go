@@ -659,3 +659,10 @@ func TestReconcileWaitsForTheRoster(t *testing.T) {
 		}
 	})
 }
+
+func TestConsulServiceListsEnabledGRPCPorts(t *testing.T) {
+	meta := newConsulServiceEntry(gossip.Member{}, gossip.Server{GRPCPort: 8502}).Meta
+	if _, hasTLS := meta["grpc_tls_port"]; hasTLS || meta["grpc_port"] != "8502" {
+		t.Errorf("got %v, want grpc_port 8502 and no grpc_tls_port", meta)
+	}
+}
