@@ -57,7 +57,7 @@ func (r *Runtime) Redacted() map[string]any {
 		"VersionPrerelease": "",
 		"VersionMetadata":   "ctl",
 		"Revision":          build.Commit,
-		"BuildDate":         build.Date,
+		"BuildDate":         build.DateOrEpoch(),
 
 		// Consul has these settings in another form, or in a second place.
 		"ACLResolverSettings.ACLsEnabled":    r.ACL.Enabled,

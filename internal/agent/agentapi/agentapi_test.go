@@ -222,7 +222,7 @@ func TestSelf(t *testing.T) {
 	w := f.do(t, "GET", "/v1/agent/self")
 	build := buildinfo.Get()
 	config := fmt.Sprintf(`{"Config":{"Datacenter":"dc1","PrimaryDatacenter":"dc1","NodeName":"n1","NodeID":"id-1","Revision":%q,"Server":true,"Version":"1.21.4","BuildDate":%q,"CtlVersion":%q,"SessionTTLMin":10000000000},`+
-		`"DebugConfig":{"GRPCPort":8502},"Coord":{"Vec":[0,0,0,0,0,0,0,0],"Error":1.5,"Adjustment":0,"Height":0.00001},"Member":%s,"Stats":`, build.Commit, build.Date, build.Version, memberN1)
+		`"DebugConfig":{"GRPCPort":8502},"Coord":{"Vec":[0,0,0,0,0,0,0,0],"Error":1.5,"Adjustment":0,"Height":0.00001},"Member":%s,"Stats":`, build.Commit, build.DateOrEpoch(), build.Version, memberN1)
 	if !strings.HasPrefix(w.Body.String(), config) || !strings.HasSuffix(w.Body.String(), `,"Meta":{}}`) {
 		t.Errorf("got %s\nwant %s… and Meta {}", w.Body, config)
 	}
@@ -246,7 +246,7 @@ func TestSelf(t *testing.T) {
 
 func TestVersion(t *testing.T) {
 	build := buildinfo.Get()
-	want := fmt.Sprintf(`{"SHA":%q,"BuildDate":%q,"HumanVersion":"1.21.4","FIPS":"","CtlVersion":%q}`, build.Commit, build.Date, build.Version)
+	want := fmt.Sprintf(`{"SHA":%q,"BuildDate":%q,"HumanVersion":"1.21.4","FIPS":"","CtlVersion":%q}`, build.Commit, build.DateOrEpoch(), build.Version)
 	if got := newFixture(t).do(t, "GET", "/v1/agent/version").Body.String(); got != want {
 		t.Errorf("got %s, want %s", got, want)
 	}

@@ -70,7 +70,7 @@ func (a *API) handleGetSelf(ctx context.Context, r *httpapi.Request) (*httpapi.R
 	}
 	build := buildinfo.Get()
 	s := a.Agent.Self()
-	s.Config.Revision, s.Config.BuildDate = build.Commit, build.Date
+	s.Config.Revision, s.Config.BuildDate = build.Commit, build.DateOrEpoch()
 	s.Config.Version, s.Config.CtlVersion = buildinfo.ConsulCompat, build.Version
 	stats := map[string]map[string]string{
 		"agent":   {"check_monitors": "0", "check_ttls": "0", "checks": "0", "services": "0"},
@@ -103,6 +103,6 @@ type versionResponse struct{ SHA, BuildDate, HumanVersion, FIPS, CtlVersion stri
 func (a *API) handleGetVersion(context.Context, *httpapi.Request) (*httpapi.Response, error) {
 	build := buildinfo.Get()
 	return &httpapi.Response{Body: versionResponse{
-		SHA: build.Commit, BuildDate: build.Date, HumanVersion: buildinfo.ConsulCompat, CtlVersion: build.Version,
+		SHA: build.Commit, BuildDate: build.DateOrEpoch(), HumanVersion: buildinfo.ConsulCompat, CtlVersion: build.Version,
 	}}, nil
 }

@@ -9,6 +9,7 @@
 package buildinfo
 
 import (
+	"cmp"
 	"fmt"
 	"runtime/debug"
 	"strconv"
@@ -91,6 +92,9 @@ func (i Info) SplitVersion() (number, prerelease string) {
 	number, prerelease, _ = strings.Cut(v, "-")
 	return number, prerelease
 }
+
+// DateOrEpoch returns Date or, if it is unknown, the placeholder that Consul reports, because clients parse the field.
+func (i Info) DateOrEpoch() string { return cmp.Or(i.Date, "1970-01-01T00:00:01Z") }
 
 // fillFromVCS sets the fields that the linker did not stamp from the embedded VCS information.
 func (i *Info) fillFromVCS(settings []debug.BuildSetting) {

@@ -37,7 +37,7 @@ ctl version -format json`,
 		Args: cli.IgnoreArguments,
 		RunE: func(*cobra.Command, []string) error {
 			p := protocolVersions{Default: 2, Min: 2, Max: 3}
-			i := versionInfo{Version: buildinfo.ConsulCompat, CtlVersion: f.Build.Version, Revision: f.Build.Commit, BuildDate: f.Build.Date, RPC: p}
+			i := versionInfo{Version: buildinfo.ConsulCompat, CtlVersion: f.Build.Version, Revision: f.Build.Commit, BuildDate: f.Build.DateOrEpoch(), RPC: p}
 			return cli.ShowDocument(out, versionView, i, []versionInfo{i}, func(w io.Writer) error {
 				_, err := io.WriteString(w, formatVersion(f.Build, p))
 				return err

@@ -30,7 +30,7 @@ Protocol 2 spoken by default, understands 2 to 3
    "CtlVersion": "0.1.0-rc1",
    "Revision": "0123abc",
    "Prerelease": "",
-   "BuildDate": "",
+   "BuildDate": "1970-01-01T00:00:01Z",
    "RPC": {
       "Default": 2,
       "Min": 2,
