@@ -15,8 +15,11 @@ const allSegments = "_all"
 
 func (a *API) handleListMembers(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
 	wan, segment := r.Query.Get("wan") != "", r.Query.Get("segment")
-	if wan && segment != "" && segment != allSegments {
-		return nil, failure.New(failure.BadRequest, "Cannot provide a segment with wan=true")
+	if segment != "" && segment != allSegments {
+		if wan {
+			return nil, failure.New(failure.BadRequest, "Cannot provide a segment with wan=true")
+		}
+		return nil, failure.New(failure.Invalid, "Network segments are not supported")
 	}
 	filter, err := filter.Compile[gossip.Member](r.Query.Get("filter"))
 	if err != nil {
@@ -30,9 +33,6 @@ func (a *API) handleListMembers(ctx context.Context, r *httpapi.Request) (*httpa
 	members := make([]gossip.Member, 0, len(all))
 	for i := range all {
 		m := &all[i]
-		if segment != "" && segment != allSegments && m.Tags["segment"] != segment {
-			continue
-		}
 		if r.Visible(auth.Allow(authz.Node, m.Name, authz.Read)) && filter.Match(m) {
 			members = append(members, *m)
 		}
