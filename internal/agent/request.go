@@ -66,8 +66,8 @@ func (a *Agent) watchPathUntil(ctx context.Context, path string, done func(body 
 }
 
 // runRemotePreparedQuery runs a prepared query on a server in another datacenter.
-func (a *Agent) runRemotePreparedQuery(ctx context.Context, datacenter, token string, body []byte) ([]byte, error) {
+func (a *Agent) runRemotePreparedQuery(ctx context.Context, datacenter, token string, body []byte) ([]byte, bool, error) {
 	o := client.Options{Datacenter: datacenter, Token: token}
 	resp, err := client.New(a.apiWithCallerToken()).Put(ctx, preparedqueryapi.RunPath, o, json.RawMessage(body), nil)
-	return resp.Body, err
+	return resp.Body, resp.IsFiltered(), err
 }

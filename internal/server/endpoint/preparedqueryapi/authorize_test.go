@@ -94,3 +94,20 @@ func TestFilteredHeaderUsesTheTokenOfTheQuery(t *testing.T) {
 		}
 	}
 }
+
+func TestFilteredHeaderCoversFailover(t *testing.T) {
+	t.Parallel()
+	s, remote := newTestDatacenter(t, "dc1"), newTestDatacenter(t, "dc2")
+	s.others["dc2"] = remote
+	remote.registerInstance("n1", "db", "passing")
+	remote.registerInstance("n2", "db", "passing")
+	s.createQuery(`{"Name":"q","Service":{"Service":"db","Failover":{"Datacenters":["dc2"]}}}`)
+	for rule, want := range map[string]string{`node "n1"`: "true", `node_prefix ""`: ""} {
+		remote.Resolver = &rulestest.Policy{Rules: rule + ` { policy = "read" } service "db" { policy = "read" }`}
+		w := httptest.NewRecorder()
+		s.mux.ServeHTTP(w, httptest.NewRequest("GET", "/v1/query/q/execute?token=t", nil))
+		if got := w.Header().Get(api.FilteredHeader); got != want || w.Code != 200 {
+			t.Errorf("%s: got %d and the header %q, want 200 and %q", rule, w.Code, got, want)
+		}
+	}
+}

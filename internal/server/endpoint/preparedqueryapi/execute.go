@@ -161,7 +161,8 @@ func (a *preparedQueryAPI) handleExecuteForRemoteDC(ctx context.Context, r *http
 	if err := r.DecodeBody(&j, true); err != nil {
 		return nil, err
 	}
-	nodes, _, _, err := a.executeInLocalDC(ctx, &j, r.Options.Token)
+	nodes, _, filtered, err := a.executeInLocalDC(ctx, &j, r.Options.Token)
+	r.Visible(!filtered)
 	return &httpapi.Response{Raw: nodes}, err
 }
 
@@ -309,14 +310,14 @@ func (a *preparedQueryAPI) executeFailover(ctx context.Context, j *queryExecutio
 			}
 			continue
 		}
-		nodes, err := a.ExecuteRemote(ctx, t.Datacenter, token, body)
+		nodes, filtered, err := a.ExecuteRemote(ctx, t.Datacenter, token, body)
 		if err != nil {
 			a.Logger.Warn("failed to execute prepared query in remote datacenter", "datacenter", t.Datacenter, "service", j.Service.Service, logging.KeyError, err)
 			continue
 		}
 		out.Datacenter, out.PeerName = t.Datacenter, ""
 		if len(nodes) > 0 && !bytes.Equal(nodes, []byte("[]")) {
-			out.Nodes = nodes
+			out.Nodes, out.ResultsFilteredByACLs = nodes, filtered
 			return
 		}
 	}

@@ -29,8 +29,9 @@ import (
 type Config struct {
 	// Datacenters returns the known datacenters, nearest first, including the local one.
 	Datacenters func() []string
-	// ExecuteRemote sends a request to RunPath on a server in another datacenter, and returns the response.
-	ExecuteRemote func(ctx context.Context, datacenter, token string, body []byte) ([]byte, error)
+	// ExecuteRemote sends a request to RunPath on a server in another datacenter, and returns the response and
+	// whether ACLs hid results from it.
+	ExecuteRemote func(ctx context.Context, datacenter, token string, body []byte) (nodes []byte, filtered bool, err error)
 	// Imported returns a service of another cluster, as catalogapi.Config.Imported does.
 	Imported func(ws store.WatchSet, tx *store.Txn, peer, service string) (*catalog.Head, func() []catalog.Health, query.Result, error)
 }

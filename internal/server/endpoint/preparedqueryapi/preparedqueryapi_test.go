@@ -62,16 +62,16 @@ func (*testDatacenter) Complete() bool                    { return true }
 
 func (s *testDatacenter) datacenters() []string { return []string{"dc1", "dc2", "dc3", "dc4"} }
 
-func (s *testDatacenter) executeRemote(ctx context.Context, dc, token string, body []byte) ([]byte, error) {
+func (s *testDatacenter) executeRemote(ctx context.Context, dc, token string, body []byte) ([]byte, bool, error) {
 	s.queried = append(s.queried, dc)
 	if s.down[dc] {
-		return nil, errors.New("no answer")
+		return nil, false, errors.New("no answer")
 	}
 	resp := s.others[dc].mux.(*httpapi.Mux).Do(ctx, &httpapi.WireRequest{Method: "PUT", Path: preparedqueryapi.RunPath, Body: body, Token: token})
 	if resp.Status != 200 {
-		return nil, errors.New(string(resp.Body))
+		return nil, false, errors.New(string(resp.Body))
 	}
-	return resp.Body, nil
+	return resp.Body, strings.Contains(resp.Header, api.IncompleteHeader), nil
 }
 
 // lookupImported returns the service api of the peer east.
