@@ -40,10 +40,9 @@ service-defaults config entry.
 
 With ACLs, this requires mesh:write, service:read on the gateway and on every
 service in its entry, and intentions = "write" on the exposed service.`,
-		Example: `ctl connect expose -service mysql -ingress-gateway front -port 3306
-ctl connect expose -service web -ingress-gateway front -port 80 -protocol http -host example.com`,
-		Args: cli.IgnoreArguments,
-		RunE: func(cmd *cobra.Command, _ []string) error { return o.run(cmd) },
+		Example: "ctl connect expose -service mysql -ingress-gateway front -port 3306",
+		Args:    cli.IgnoreArguments,
+		RunE:    func(cmd *cobra.Command, _ []string) error { return o.run(cmd) },
 	}
 	flags := cmd.Flags()
 	flags.StringVar(&o.service, "service", "", "`NAME` of the service to expose (required)")
