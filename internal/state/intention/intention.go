@@ -190,6 +190,9 @@ func (r *Rules) Reason(d Decision) string {
 		return textIntentionPolicyDefault
 	case i == nil:
 		return textDefault
+	case i.ID != "": // such an intention has no permissions
+		return fmt.Sprintf("Matched L4 intention: %s (ID: %s, Precedence: %d, Action: %s)",
+			i, i.ID, i.Precedence, strings.ToUpper(i.Action))
 	case len(i.Permissions) > 0:
 		return fmt.Sprintf("Matched L7 intention: %s (Precedence: %d, Permissions: %d)", i, i.Precedence, len(i.Permissions))
 	default:
