@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"unicode/utf8"
 
-	core "github.com/envoyproxy/go-control-plane/envoy/config/core/v3"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/encoding/protowire"
@@ -23,7 +22,7 @@ const (
 const maxReasonBytes = 8192
 
 // rawCodec leaves requests undecoded. The generated decoders would allocate a hundred times the size of a request for
-// fields that the server never reads, such as node.metadata.
+// fields that the server never reads, such as most of node.metadata.
 type rawCodec struct{}
 
 func (rawCodec) Name() string                  { return "proto" }
@@ -45,14 +44,14 @@ var (
 	deltaFields = requestFields{node: 1, typeURL: 2, subscribe: 3, unsubscribe: 4, versions: 5, nonce: 6, errorDetail: 7}
 )
 
-// decodeRequest decodes the request fields that the server uses. The node has only its ID.
-func (f requestFields) decodeRequest(message []byte) (*core.Node, *request, error) {
-	node, r := &core.Node{}, &request{}
+// decodeRequest decodes the request fields that the server uses.
+func (f requestFields) decodeRequest(message []byte) (Node, *request, error) {
+	node, r := Node{}, &request{}
 	err := forEachBytesField(message, func(n protowire.Number, value []byte) (err error) {
 		var text string
 		switch n {
 		case f.node:
-			node.Id, err = stringField(value, 1)
+			node, err = decodeNode(value)
 		case f.typeURL:
 			text, err = decodeBoundedString(value)
 			r.typ = Type(text)
@@ -76,12 +75,40 @@ func (f requestFields) decodeRequest(message []byte) (*core.Node, *request, erro
 		return err
 	})
 	if err != nil {
-		return nil, nil, status.Errorf(codes.InvalidArgument, "invalid request: %v", err)
+		return Node{}, nil, status.Errorf(codes.InvalidArgument, "invalid request: %v", err)
 	}
 	return node, r, nil
 }
 
 var errTooManyNames = fmt.Errorf("more than %d resource names of one type", maxNames)
+
+// decodeNode decodes the ID and the node_name metadata of an envoy.config.core.v3.Node. It skips all other metadata
+// without looking inside the values, so their size and depth cost nothing.
+func decodeNode(message []byte) (node Node, err error) {
+	if node.ID, err = stringField(message, 1); err != nil {
+		return Node{}, err
+	}
+	metadata, err := lastBytesField(message, 3) // a google.protobuf.Struct
+	if err != nil {
+		return Node{}, err
+	}
+	var name []byte // a google.protobuf.Value
+	err = forEachBytesField(metadata, func(n protowire.Number, entry []byte) error {
+		if n != 1 {
+			return nil
+		}
+		key, err := lastBytesField(entry, 1)
+		if string(key) == "node_name" {
+			name, err = lastBytesField(entry, 2)
+		}
+		return err
+	})
+	if err != nil {
+		return Node{}, err
+	}
+	node.CatalogNode, err = stringField(name, 3)
+	return node, err
+}
 
 // decodeInitialVersion decodes an entry of initial_resource_versions.
 func (r *request) decodeInitialVersion(entry []byte) error {
@@ -123,6 +150,15 @@ func decodeBoundedString(value []byte) (string, error) {
 
 // stringField returns the last value of a string field, or "".
 func stringField(message []byte, number protowire.Number) (string, error) {
+	last, err := lastBytesField(message, number)
+	if err != nil {
+		return "", err
+	}
+	return decodeBoundedString(last)
+}
+
+// lastBytesField returns the last value of a string or message field, or nil. It does not allocate.
+func lastBytesField(message []byte, number protowire.Number) ([]byte, error) {
 	var last []byte
 	err := forEachBytesField(message, func(n protowire.Number, value []byte) error {
 		if n == number {
@@ -130,10 +166,7 @@ func stringField(message []byte, number protowire.Number) (string, error) {
 		}
 		return nil
 	})
-	if err != nil {
-		return "", err
-	}
-	return decodeBoundedString(last)
+	return last, err
 }
 
 // forEachBytesField calls visit for each string and message field, and skips numeric ones. It does not allocate.

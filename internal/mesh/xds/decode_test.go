@@ -64,7 +64,7 @@ func TestDecodeAgreesWithGeneratedTypes(t *testing.T) {
 			t.Fatal(err)
 		}
 		gotNode, got, err := c.fields.decodeRequest(message)
-		if err != nil || gotNode.GetId() != "web" {
+		if err != nil || gotNode != (Node{ID: "web"}) {
 			t.Fatalf("%v: got node %v, error %v", c.from, gotNode, err)
 		}
 		if diff := cmp.Diff(*got, c.want, cmp.AllowUnexported(request{})); diff != "" {
@@ -75,6 +75,14 @@ func TestDecodeAgreesWithGeneratedTypes(t *testing.T) {
 
 func TestDecodeIsBounded(t *testing.T) {
 	const n = 1 << 19
+	withMetadata := func(entries []byte) []byte { return bytesField(1, bytesField(3, entries)) }
+	entry := func(key string, value []byte) []byte {
+		return bytesField(1, slices.Concat(bytesField(1, []byte(key)), bytesField(2, value)))
+	}
+	var nested []byte // a list in a list, beyond the depth that the generated decoders accept
+	for range 6000 {
+		nested = bytesField(6, bytesField(1, nested))
+	}
 	for _, c := range []struct {
 		name    string
 		message []byte
@@ -84,6 +92,14 @@ func TestDecodeIsBounded(t *testing.T) {
 		{"empty names to unsubscribe", bytes.Repeat(bytesField(4, nil), n), false},
 		{"empty versions", bytes.Repeat(bytesField(5, nil), n), true},
 		{"empty extensions of the node", bytesField(1, bytes.Repeat(bytesField(9, nil), n)), true},
+		{"empty metadata entries", withMetadata(bytes.Repeat(bytesField(1, nil), n)), true},
+		{"repeated node_name", withMetadata(bytes.Repeat(entry("node_name", bytesField(3, []byte("n2"))), n/8)), true},
+		{"large metadata", withMetadata(entry(strings.Repeat("k", n), bytesField(3, make([]byte, n)))), true},
+		{"nested node_name", withMetadata(entry("node_name", nested)), true},
+		{"nested groups in node_name", withMetadata(entry("node_name", bytes.Repeat([]byte{15<<3 | 3}, n))), false},
+		{"long node_name", withMetadata(entry("node_name", bytesField(3, make([]byte, maxNameBytes+1)))), false},
+		{"invalid UTF-8 in node_name", withMetadata(entry("node_name", bytesField(3, []byte{0xff}))), false},
+		{"truncated metadata", withMetadata(entry("node_name", nil)[:5]), false},
 		{"empty resource locators", bytes.Repeat(bytesField(8, nil), n), true},
 		{"empty error details", bytesField(7, bytes.Repeat(bytesField(3, nil), n)), true},
 		{"nested groups", bytes.Repeat([]byte{15<<3 | 3}, n), false},
@@ -109,16 +125,16 @@ func TestNamesPerStreamAreBounded(t *testing.T) {
 	defer s.streams.Wait()
 	defer cancel()
 	sent := 0
-	receive := func() (*core.Node, *request, error) {
+	receive := func() (Node, *request, error) {
 		if sent > 2*maxNames {
-			return nil, nil, status.Error(codes.Aborted, "all names were accepted")
+			return Node{}, nil, status.Error(codes.Aborted, "all names were accepted")
 		}
 		r := &request{typ: Endpoints}
 		for range maxNames/2 + 1 {
 			r.subscribe = append(r.subscribe, strconv.Itoa(sent))
 			sent++
 		}
-		return &core.Node{Id: "x"}, r, nil
+		return Node{ID: "x"}, r, nil
 	}
 	err := s.serveStream(ctx, newStreamState(true), receive, func(*response) error { return nil })
 	if status.Code(err) != codes.ResourceExhausted {
@@ -132,9 +148,9 @@ func TestStreamsPerTokenAreBounded(t *testing.T) {
 	// open calls during while a stream with the token is open.
 	open := func(token string, during func()) codes.Code {
 		ctx := metadata.NewIncomingContext(t.Context(), metadata.Pairs(tokenHeader, token))
-		return status.Code(s.serveStream(ctx, newStreamState(true), func() (*core.Node, *request, error) {
+		return status.Code(s.serveStream(ctx, newStreamState(true), func() (Node, *request, error) {
 			during()
-			return nil, nil, status.Error(codes.Aborted, "admitted")
+			return Node{}, nil, status.Error(codes.Aborted, "admitted")
 		}, nil))
 	}
 	var got []codes.Code

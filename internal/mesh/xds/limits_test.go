@@ -11,7 +11,6 @@ import (
 	"testing/synctest"
 	"time"
 
-	core "github.com/envoyproxy/go-control-plane/envoy/config/core/v3"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
@@ -35,11 +34,11 @@ func TestClientWithoutResources(t *testing.T) {
 		s := New(Config{Source: emptySource{}, Logger: slog.New(slog.NewTextHandler(&logged, nil))})
 		ctx, cancel := context.WithCancel(t.Context())
 		received := 0
-		receive := func() (*core.Node, *request, error) {
+		receive := func() (Node, *request, error) {
 			if received++; received > 100 {
-				return nil, nil, io.EOF
+				return Node{}, nil, io.EOF
 			}
-			return &core.Node{Id: "x"}, &request{typ: Clusters, subscribe: []string{"a"}, nackReason: "a reason"}, nil
+			return Node{ID: "x"}, &request{typ: Clusters, subscribe: []string{"a"}, nackReason: "a reason"}, nil
 		}
 		done := make(chan error, 1)
 		go func() {
@@ -85,13 +84,13 @@ func TestClientThatDoesNotRead(t *testing.T) {
 		defer s.streams.Wait()
 		defer end() // as gRPC does after serveStream returns
 		first := true
-		receive := func() (*core.Node, *request, error) {
+		receive := func() (Node, *request, error) {
 			if !first {
 				<-stream.Done()
-				return nil, nil, stream.Err()
+				return Node{}, nil, stream.Err()
 			}
 			first = false
-			return &core.Node{Id: "x"}, &request{typ: Clusters}, nil
+			return Node{ID: "x"}, &request{typ: Clusters}, nil
 		}
 		sent := 0
 		send := func(*response) error {

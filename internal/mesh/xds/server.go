@@ -13,7 +13,6 @@ import (
 	"sync"
 	"time"
 
-	core "github.com/envoyproxy/go-control-plane/envoy/config/core/v3"
 	discovery "github.com/envoyproxy/go-control-plane/envoy/service/discovery/v3"
 	"golang.org/x/sync/errgroup"
 	"google.golang.org/grpc"
@@ -38,10 +37,17 @@ type Source interface {
 	WatchResources(ctx context.Context, c *Client, out *watchable.Value[Resources]) error
 }
 
+// Node is how a client identifies itself. It contains everything that the server decodes from a request's node.
+type Node struct {
+	ID string
+	// CatalogNode is the string in the node_name metadata, or "".
+	CatalogNode string
+}
+
 // Client is the proxy or application at the other end of a stream.
 type Client struct {
-	// Node comes from the first request. Only its ID is set, and it is never empty.
-	Node *core.Node
+	// Node comes from the first request. Its ID is never empty.
+	Node Node
 	// Token is the secret of the ACL token, or "".
 	Token string
 	// Names holds the sorted names that the client currently subscribes to, by type. A Source that cannot generate all
@@ -167,11 +173,11 @@ func (s *Server) DeltaAggregatedResources(stream grpc.BidiStreamingServer[discov
 }
 
 // newRequestReader returns the function that reads the next request of a stream.
-func newRequestReader(stream grpc.ServerStream, fields requestFields) func() (*core.Node, *request, error) {
-	return func() (*core.Node, *request, error) {
+func newRequestReader(stream grpc.ServerStream, fields requestFields) func() (Node, *request, error) {
+	return func() (Node, *request, error) {
 		var message []byte
 		if err := stream.RecvMsg(&message); err != nil {
-			return nil, nil, err
+			return Node{}, nil, err
 		}
 		return fields.decodeRequest(message)
 	}
@@ -179,7 +185,7 @@ func newRequestReader(stream grpc.ServerStream, fields requestFields) func() (*c
 
 // serveStream serves a stream until it is closed. It does not wait for a client that is not reading: closing the stream
 // unblocks the send.
-func (s *Server) serveStream(ctx context.Context, d *streamState, receive func() (*core.Node, *request, error), send func(*response) error) error {
+func (s *Server) serveStream(ctx context.Context, d *streamState, receive func() (Node, *request, error), send func(*response) error) error {
 	secret := tokenFromContext(ctx)
 	if s.c.AuthorizeToken != nil {
 		if err := s.c.AuthorizeToken(ctx, secret); err != nil {
@@ -195,11 +201,11 @@ func (s *Server) serveStream(ctx context.Context, d *streamState, receive func()
 	if err != nil {
 		return err
 	}
-	if node.GetId() == "" {
+	if node.ID == "" {
 		return status.Error(codes.InvalidArgument, "the first request must set node.id to the proxy's service ID")
 	}
-	if len(node.GetId()) > maxIDBytes {
-		return status.Errorf(codes.InvalidArgument, "node.id is too long: %d bytes, the limit is %d", len(node.GetId()), maxIDBytes)
+	if len(node.ID) > maxIDBytes {
+		return status.Errorf(codes.InvalidArgument, "node.id is too long: %d bytes, the limit is %d", len(node.ID), maxIDBytes)
 	}
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
@@ -208,7 +214,7 @@ func (s *Server) serveStream(ctx context.Context, d *streamState, receive func()
 		client:      &Client{Node: node, Token: secret},
 		requests:    make(chan *request),
 		send:        send,
-		log:         s.c.Logger.With("proxy", node.GetId()),
+		log:         s.c.Logger.With("proxy", node.ID),
 	}
 	s.streams.Go(func() {
 		for {

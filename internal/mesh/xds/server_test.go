@@ -25,6 +25,7 @@ import (
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 	"google.golang.org/grpc/test/bufconn"
+	"google.golang.org/protobuf/types/known/structpb"
 
 	"github.com/ctl-sh/ctl/internal/mesh/xds"
 	"github.com/ctl-sh/ctl/internal/util/failure"
@@ -221,7 +222,7 @@ func TestDeltaStreamWithEnvoy(t *testing.T) {
 	e := connect(t, agent, nil)
 	// The proxy waits until it is registered.
 	c := <-src.clients
-	if c.Node.GetId() != "web-proxy" || c.Token != "secret" {
+	if c.Node.ID != "web-proxy" || c.Token != "secret" {
 		t.Errorf("the client is %v with the token %q", c.Node, c.Token)
 	}
 	src.resources.Set(clusters(t, "a=1", "b=1"))
@@ -368,5 +369,42 @@ func TestStreamsPerConnectionAreBounded(t *testing.T) {
 func TestInvalidResource(t *testing.T) {
 	if _, err := xds.NewResource("x", &cluster.Cluster{}); err == nil {
 		t.Error("a cluster without a name is accepted")
+	}
+}
+
+func TestSourceReceivesNodeName(t *testing.T) {
+	src, agent := startServer(t)
+	for _, c := range []struct {
+		metadata map[string]any
+		want     string
+	}{
+		{map[string]any{"namespace": "default", "node_name": "n2", "other": []any{1, "n3"}}, "n2"},
+		{map[string]any{"other": map[string]any{"node_name": "n2"}}, ""},
+		{map[string]any{"node_name": 2}, ""},
+		{nil, ""},
+	} {
+		fields, err := structpb.NewStruct(c.metadata)
+		if err != nil {
+			t.Fatal(err)
+		}
+		node, want := &core.Node{Id: "web-proxy", Metadata: fields}, xds.Node{ID: "web-proxy", CatalogNode: c.want}
+		check := func(variant string, stream grpc.ClientStream, request any) {
+			if err := stream.SendMsg(request); err != nil {
+				t.Fatal(err)
+			}
+			if got := (<-src.clients).Node; got != want {
+				t.Errorf("%s with metadata %v: got %+v, want %+v", variant, c.metadata, got, want)
+			}
+		}
+		delta, err := agent.DeltaAggregatedResources(t.Context())
+		if err != nil {
+			t.Fatal(err)
+		}
+		check("delta", delta, &discovery.DeltaDiscoveryRequest{Node: node, TypeUrl: string(xds.Listeners)})
+		sotw, err := agent.StreamAggregatedResources(t.Context())
+		if err != nil {
+			t.Fatal(err)
+		}
+		check("state of the world", sotw, &discovery.DiscoveryRequest{Node: node, TypeUrl: string(xds.Listeners)})
 	}
 }

@@ -45,12 +45,11 @@ func (p *Source) WatchResources(ctx context.Context, c *xds.Client, out *watchab
 		API:          p.API,
 		Token:        c.Token,
 		GatewayToken: p.GatewayToken,
-		ID:           c.Node.GetId(),
+		ID:           c.Node.ID,
 		Cache:        &p.cache,
 		Logger:       p.Logger,
 	}
-	node := c.Node.GetMetadata().GetFields()["node_name"].GetStringValue()
-	if node != "" && !strings.EqualFold(node, p.Node) {
+	if node := c.Node.CatalogNode; node != "" && !strings.EqualFold(node, p.Node) {
 		config.Node, config.GatewayToken = node, nil // the agent's tokens belong to its own registrations
 	}
 	w := proxycfg.New(config)
@@ -92,7 +91,7 @@ func (p *Source) WatchResources(ctx context.Context, c *xds.Client, out *watchab
 				current = s
 				resources, errs := x.Translate(s)
 				if text := fmt.Sprint(errs); text != problems && len(errs) > 0 {
-					p.Logger.Warn("some of the proxy configuration could not be sent to Envoy", "proxy", c.Node.GetId(), logging.KeyError, text)
+					p.Logger.Warn("some of the proxy configuration could not be sent to Envoy", "proxy", c.Node.ID, logging.KeyError, text)
 					problems = text
 				}
 				out.Set(resources)

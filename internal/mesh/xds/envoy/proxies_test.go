@@ -21,10 +21,8 @@ import (
 	"testing/synctest"
 	"time"
 
-	core "github.com/envoyproxy/go-control-plane/envoy/config/core/v3"
 	"go.uber.org/goleak"
 	"golang.org/x/time/rate"
-	"google.golang.org/protobuf/types/known/structpb"
 
 	"github.com/ctl-sh/ctl/internal/api/client"
 	"github.com/ctl-sh/ctl/internal/mesh/xds"
@@ -121,7 +119,7 @@ func TestProxyThatIsRegisteredLater(t *testing.T) {
 		done := make(chan error, 1)
 		go func() {
 			p := &Source{API: client.New(agent), Logger: slog.New(slog.DiscardHandler)}
-			done <- p.WatchResources(ctx, &xds.Client{Node: &core.Node{Id: "web-proxy"}, Token: "secret"}, &resources)
+			done <- p.WatchResources(ctx, &xds.Client{Node: xds.Node{ID: "web-proxy"}, Token: "secret"}, &resources)
 		}()
 		time.Sleep(time.Minute)
 		if all := resources.Get(); all != nil {
@@ -166,11 +164,10 @@ func TestProxyOnNamedNode(t *testing.T) {
 			agent.bodies["/v1/catalog/node-services/n2"] = `{"Node":{"Datacenter":"dc1"},"Services":[{"ID":"web"},` +
 				strings.Replace(registration, "21000", "22000", 1) + `]}`
 			agent.bodies["/v1/catalog/node-services/n3"] = `{"Node":null,"Services":null}`
-			metadata := &structpb.Struct{Fields: map[string]*structpb.Value{"node_name": structpb.NewStringValue(node)}}
 			p := &Source{API: client.New(agent), Node: "n1", Logger: slog.New(slog.DiscardHandler)}
 			var resources watchable.Value[xds.Resources]
 			go func() {
-				_ = p.WatchResources(ctx, &xds.Client{Node: &core.Node{Id: "web-proxy", Metadata: metadata}}, &resources)
+				_ = p.WatchResources(ctx, &xds.Client{Node: xds.Node{ID: "web-proxy", CatalogNode: node}}, &resources)
 			}()
 			time.Sleep(5 * time.Second)
 			if got := fmt.Sprint(slices.Sorted(maps.Keys(resources.Get()[xds.Listeners]))); got != want {
@@ -192,7 +189,7 @@ func TestUpdatesAreLimited(t *testing.T) {
 		p := &Source{API: client.New(agent), UpdateLimiter: rate.NewLimiter(rate.Every(time.Minute), 1), Logger: slog.New(slog.DiscardHandler)}
 		var resources watchable.Value[xds.Resources]
 		go func() {
-			_ = p.WatchResources(ctx, &xds.Client{Node: &core.Node{Id: "web-proxy"}, Token: "secret"}, &resources)
+			_ = p.WatchResources(ctx, &xds.Client{Node: xds.Node{ID: "web-proxy"}, Token: "secret"}, &resources)
 		}()
 		ports := func() (all []string) { return slices.Sorted(maps.Keys(resources.Get()[xds.Listeners])) }
 		time.Sleep(5 * time.Second)
@@ -217,7 +214,7 @@ func TestWrongToken(t *testing.T) {
 		agent.denied = true
 		var resources watchable.Value[xds.Resources]
 		p := &Source{API: client.New(agent), Logger: slog.New(slog.DiscardHandler)}
-		err := p.WatchResources(t.Context(), &xds.Client{Node: &core.Node{Id: "web-proxy"}, Token: "wrong"}, &resources)
+		err := p.WatchResources(t.Context(), &xds.Client{Node: xds.Node{ID: "web-proxy"}, Token: "wrong"}, &resources)
 		if !failure.Is(err, failure.PermissionDenied) || !strings.Contains(err.Error(), failure.TextACLNotFound) || resources.Get() != nil {
 			t.Errorf("the stream ended with %v, and has the resources %v, want a refusal and none", err, resources.Get())
 		}
@@ -237,7 +234,7 @@ func TestDeletedTokenOfANewStream(t *testing.T) {
 			var resources watchable.Value[xds.Resources]
 			done := make(chan error, 1)
 			go func() {
-				done <- p.WatchResources(ctx, &xds.Client{Node: &core.Node{Id: "web-proxy"}, Token: "secret"}, &resources)
+				done <- p.WatchResources(ctx, &xds.Client{Node: xds.Node{ID: "web-proxy"}, Token: "secret"}, &resources)
 			}()
 			time.Sleep(tokenCheckInterval / 4)
 			return &resources, done

@@ -66,7 +66,7 @@ func (p *Source) WatchResources(ctx context.Context, c *xds.Client, out *watchab
 			resources, errs := translateSnapshot(state.Snapshot, names)
 			if text := fmt.Sprint(errs); text != problems {
 				if problems = text; len(errs) > 0 {
-					p.Logger.Warn("some of the configuration could not be sent to the gRPC application", "application", c.Node.GetId(), logging.KeyError, errors.Join(errs...))
+					p.Logger.Warn("some of the configuration could not be sent to the gRPC application", "application", c.Node.ID, logging.KeyError, errors.Join(errs...))
 				}
 			}
 			out.Set(resources)
