@@ -50,9 +50,16 @@ func FindRestricted(document []byte, approved ...[]byte) (r Restricted) {
 
 // InheritedDocuments returns the JSON of the entries that Merge copies settings from, as approved documents for
 // FindRestricted. Agents register the merged settings in the catalog with the token of the service.
+//
+// It omits the parts of service-defaults that accept arbitrary keys without mesh:write, such as Meta and extension
+// arguments. Otherwise, a service could approve its own escape hatches.
 func InheritedDocuments(service string, source Source) (documents [][]byte) {
 	d := defaultsFor(service, source)
-	for _, e := range []entry.Entry{d.proxy, d.service} {
+	guarded := &entry.ServiceDefaults{UpstreamConfig: d.service.UpstreamConfig}
+	for _, x := range d.service.EnvoyExtensions {
+		guarded.EnvoyExtensions = append(guarded.EnvoyExtensions, entry.EnvoyExtension{Name: x.Name, Required: x.Required})
+	}
+	for _, e := range []entry.Entry{d.proxy, guarded} {
 		if text, err := entry.Encode(e); err == nil {
 			documents = append(documents, text)
 		}

@@ -1,6 +1,7 @@
 package proxydefaults
 
 import (
+	"encoding/json"
 	"strings"
 	"testing"
 
@@ -43,6 +44,32 @@ func TestFindRestricted(t *testing.T) {
 					c.document, c.approved, got, c.hatch, c.unenforced)
 			}
 		})
+	}
+}
+
+func TestServiceCannotApproveItsOwnEscapeHatches(t *testing.T) {
+	const (
+		hatch    = `{"Config":{"envoy_cluster_json":"x"}}`
+		required = `{"EnvoyExtensions":[{"Name":"a","Required":true}]}`
+	)
+	for _, c := range []struct {
+		defaults, proxy string
+		approved        bool
+	}{
+		{`{"Meta":{"envoy_cluster_json":"x"}}`, hatch, false},
+		{`{"EnvoyExtensions":[{"Name":"a","Arguments":{"envoy_cluster_json":"x"}}]}`, hatch, false},
+		{`{"UpstreamConfig":{"Defaults":{"EnvoyClusterJSON":"x"}}}`, hatch, true},
+		{required, required, true},
+	} {
+		defaults := &entry.ServiceDefaults{}
+		if err := json.Unmarshal([]byte(c.defaults), defaults); err != nil {
+			t.Fatal(err)
+		}
+		source := &Entries{Services: map[string]*entry.ServiceDefaults{"web": defaults}}
+		got := FindRestricted([]byte(c.proxy), InheritedDocuments("web", source)...)
+		if (got == Restricted{}) != c.approved {
+			t.Errorf("%s with the defaults %s: got %+v, want approved %t", c.proxy, c.defaults, got, c.approved)
+		}
 	}
 }
 
