@@ -63,6 +63,14 @@ type Registration struct {
 	Proxy           Settings
 }
 
+// MeshService returns the service whose identity the proxy has. A gateway or a mesh-native service has its own.
+func (r *Registration) MeshService() string {
+	if r.Kind == api.KindConnectProxy {
+		return r.Proxy.DestinationServiceName
+	}
+	return r.Service
+}
+
 // Settings is the Proxy field of a registration.
 type Settings struct {
 	// DestinationServiceName is the proxied service, and DestinationServiceID its instance.

@@ -45,7 +45,8 @@ type Config struct {
 // State is the newest result of a Watcher.
 type State struct {
 	// Snapshot is nil until everything has been read once. It becomes nil again when the proxy must stop accepting
-	// connections: its certificate has expired, or it has been deregistered for DeregistrationGrace.
+	// connections: its certificate has expired, it has been deregistered for DeregistrationGrace, or it has been
+	// replaced by the proxy of a service for which the token lacks permission.
 	Snapshot *Snapshot
 	// Err is why there is no newer Snapshot, or nil. It keeps the agent's failure kind: NotFound for an unregistered
 	// proxy, PermissionDenied for a token that lacks permission.
@@ -284,7 +285,7 @@ func (w *Watcher) trackDeregistrationGrace(now time.Time, deregistered bool) tim
 }
 
 // buildSnapshot returns a snapshot for a registration, and the first read error. It returns old if nothing has changed
-// or something essential has not been read yet.
+// or something essential has not been read yet, and nil if the proxy now represents a service that the token cannot.
 func (w *Watcher) buildSnapshot(ctx context.Context, r *registrationResponse, old *Snapshot) (s *Snapshot, problem error) {
 	check := func(what string, err error) {
 		if err == nil || problem != nil {
@@ -295,10 +296,7 @@ func (w *Watcher) buildSnapshot(ctx context.Context, r *registrationResponse, ol
 		}
 	}
 	s = &Snapshot{Registration: &r.Registration, Datacenter: r.Datacenter}
-	service := r.Service // for a gateway or a mesh-native service
-	if r.Kind == api.KindConnectProxy {
-		service = r.Proxy.DestinationServiceName
-	}
+	service := r.MeshService()
 	var err error
 	s.Roots, err = watchAndGetLatest[Roots](ctx, w, objectKey{kind: kindRoots})
 	check("the root certificates", err)
@@ -336,6 +334,9 @@ func (w *Watcher) buildSnapshot(ctx context.Context, r *registrationResponse, ol
 		if !represents {
 			check("the configuration for gateway "+service, w.addGateway(ctx, s, old))
 		}
+	}
+	if !complete && old != nil && old.Registration.MeshService() != service && failure.Is(problem, failure.PermissionDenied) {
+		return nil, problem // the intentions in old are no longer watched
 	}
 	if !complete || old != nil && s.equal(old) {
 		s = old

@@ -11,7 +11,6 @@ import (
 	"golang.org/x/sync/errgroup"
 	"golang.org/x/time/rate"
 
-	"github.com/ctl-sh/ctl/internal/api"
 	"github.com/ctl-sh/ctl/internal/api/client"
 	"github.com/ctl-sh/ctl/internal/mesh/proxycfg"
 	"github.com/ctl-sh/ctl/internal/mesh/xds"
@@ -116,10 +115,7 @@ func (p *Source) checkTokenCanProxyService(ctx context.Context, token string, s 
 	if s == nil {
 		return nil // without permission, there will be no snapshot
 	}
-	service := s.Registration.Service
-	if s.Registration.Kind == api.KindConnectProxy {
-		service = s.Registration.Proxy.DestinationServiceName
-	}
+	service := s.Registration.MeshService()
 	_, err := p.API.Get(ctx, "/v1/agent/connect/ca/leaf/"+url.PathEscape(service), client.Options{Token: token}, nil)
 	if failure.Is(err, failure.PermissionDenied) {
 		return client.StripStatus(err)

@@ -38,6 +38,8 @@ type fakeAgent struct {
 	bodies  map[string]string
 	denied  bool // every token is denied
 	changed chan struct{}
+	// deniedPath is denied to every token.
+	deniedPath string
 }
 
 func (f *fakeAgent) change(how func()) {
@@ -64,7 +66,7 @@ func (f *fakeAgent) Do(ctx context.Context, _, path string, q url.Values, _ []by
 	defer f.mu.Unlock()
 	body, ok := f.bodies[path]
 	switch {
-	case f.denied:
+	case f.denied || path == f.deniedPath:
 		return http.StatusForbidden, nil, []byte(failure.TextACLNotFound), nil
 	case !ok:
 		return http.StatusNotFound, nil, []byte("not found"), nil
@@ -175,6 +177,24 @@ func TestProxyOnNamedNode(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestProxyThatIsReplacedByAForbiddenService(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+		defer cancel()
+		agent := newFakeAgent(t)
+		agent.bodies[registrationPath], agent.deniedPath = registration, "/v1/agent/connect/ca/leaf/db"
+		time.AfterFunc(5*time.Second, func() {
+			agent.change(func() { agent.bodies[registrationPath] = strings.Replace(registration, `"web"`, `"db"`, 1) })
+		})
+		p := &Source{API: client.New(agent), Logger: slog.New(slog.DiscardHandler)}
+		var resources watchable.Value[xds.Resources]
+		err := p.WatchResources(ctx, &xds.Client{Node: xds.Node{ID: "web-proxy"}, Token: "secret"}, &resources)
+		if resources.Get() == nil || !failure.Is(err, failure.PermissionDenied) {
+			t.Errorf("got resources %t and error %v, want resources and then a denial", resources.Get() != nil, err)
+		}
+	})
 }
 
 // TestUpdatesAreLimited changes a proxy faster than the rate limit: it receives the latest resources at the next
