@@ -65,6 +65,7 @@ func (a *Agent) newEndpoints(rt *config.Runtime, forwarder *forward.Forwarder) e
 	wan := wanCoordinates{datacenter: rt.Datacenter, pool: a.wan}
 	mesh := meshapi.CatalogMesh{Deps: d}
 	entries := configentryapi.NewWriter(d)
+	entries.AssignVirtualIPs = mesh.AssignVirtualIPs
 	return endpointList{
 		catalogapi.New(d, catalogapi.Config{
 			Datacenters:   wan.datacenterNamesByDistance,

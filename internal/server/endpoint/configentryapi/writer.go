@@ -17,13 +17,15 @@ import (
 // keep invalidating each other's changes, so that a slow validation would never finish.
 type Writer struct {
 	endpoint.Deps
+	// AssignVirtualIPs, if set, is called with the changed entries before Write returns.
+	AssignVirtualIPs func(context.Context, []configentry.Content)
 	// writeSem is held while a change is being written. Each change is validated against one state, so concurrent ones
 	// would have to be revalidated.
 	writeSem chan struct{}
 }
 
 // NewWriter returns a Writer.
-func NewWriter(d endpoint.Deps) *Writer { return &Writer{d, make(chan struct{}, 1)} }
+func NewWriter(d endpoint.Deps) *Writer { return &Writer{Deps: d, writeSem: make(chan struct{}, 1)} }
 
 // Validate returns an error if Write would reject p, based on this server's state. Any server can call it.
 func (w *Writer) Validate(ctx context.Context, o query.Options, p *configentry.Proposal) error {
@@ -68,6 +70,9 @@ func (w *Writer) Write(ctx context.Context, p *configentry.Proposal) (bool, erro
 			for _, warning := range entry.Warnings(p.Entry) {
 				w.Logger.Warn("config entry contains a setting that has no effect", "kind", p.Kind, "name", p.Name, "warning", warning)
 			}
+		}
+		if done && w.AssignVirtualIPs != nil {
+			w.AssignVirtualIPs(ctx, change.Entries)
 		}
 		if err != nil || done {
 			return done, err

@@ -14,6 +14,7 @@ import (
 	"github.com/ctl-sh/ctl/internal/httpapi"
 	"github.com/ctl-sh/ctl/internal/server/endpoint"
 	"github.com/ctl-sh/ctl/internal/server/endpoint/catalogapi"
+	"github.com/ctl-sh/ctl/internal/server/endpoint/configentryapi"
 	"github.com/ctl-sh/ctl/internal/server/endpoint/meshapi"
 	"github.com/ctl-sh/ctl/internal/state/acl/authz"
 	"github.com/ctl-sh/ctl/internal/state/catalog"
@@ -234,6 +235,44 @@ func TestVirtualAddresses(t *testing.T) {
 	replace(`{"Service":"web","ManualVIPs":["1.1.1.2","1.1.1.3"]}`,
 		`{"Found":true,"UnassignedFrom":[{"ServiceName":{"Name":"one"},"Peer":""},{"ServiceName":{"Name":"two"},"Peer":""}]}`)
 	replace(`{"Service":"two","ManualVIPs":null}`, `{"Found":true,"UnassignedFrom":null}`)
+}
+
+// TestWriteAssignsVirtualIPs checks that a service has its virtual IP when the write returns, without the leader's task.
+func TestWriteAssignsVirtualIPs(t *testing.T) {
+	s := newServer(t)
+	d := endpoint.Deps{Datacenter: "dc1", DB: s.db, Reader: s, Applier: s}
+	w := configentryapi.NewWriter(d)
+	w.AssignVirtualIPs = meshapi.CatalogMesh{Deps: d}.AssignVirtualIPs
+	for _, c := range []struct{ text, assigned string }{
+		{`{"Kind":"proxy-defaults","Name":"global","Config":{"protocol":"http"}}`, ""},
+		{`{"Kind":"service-defaults","Name":"a"}`, "a"},
+		{`{"Kind":"service-resolver","Name":"a"}`, "a"},
+		{`{"Kind":"service-router","Name":"b"}`, "a b"},
+		{`{"Kind":"service-splitter","Name":"c","Splits":[{"Weight":100,"Service":"other"}]}`, "a b c"},
+		{`{"Kind":"service-intentions","Name":"d","Sources":[{"Name":"other","Action":"deny"}]}`, "a b c d"},
+		{`{"Kind":"service-intentions","Name":"*","Sources":[{"Name":"other","Action":"deny"}]}`, "a b c d"},
+		{`{"Kind":"service-router","Name":"rejected","Routes":[{"Destination":{"ServiceSubset":"none"}}]}`, "a b c d"},
+		{egress, "a b c d legacy"},
+	} {
+		e, err := entry.Parse([]byte(c.text))
+		if err != nil {
+			t.Fatal(err)
+		}
+		kind, name := e.Key()
+		_, err = w.Write(t.Context(), &configentry.Proposal{Kind: kind, Name: name, Entry: e})
+		if (err != nil) != (name == "rejected") {
+			t.Fatalf("%s: %v", c.text, err)
+		}
+		tx, _ := s.db.Read()
+		rows, _, err := virtualip.List(nil, tx)
+		var got []string
+		for _, row := range rows {
+			got = append(got, row.Service)
+		}
+		if err != nil || strings.Join(got, " ") != c.assigned {
+			t.Errorf("after %s: %q have virtual IPs (%v), want %q", c.text, got, err, c.assigned)
+		}
+	}
 }
 
 // TestVirtualIPsForConfigEntries checks that the leader assigns virtual IPs to services that only have configuration

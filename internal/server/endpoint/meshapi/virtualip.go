@@ -65,6 +65,39 @@ func (j CatalogMesh) VirtualAddress(ctx context.Context, service string) (string
 	return j.lookupVirtualIP(service)
 }
 
+// AssignVirtualIPs assigns virtual IPs to the services that the changed entries name, so that a client finds them right
+// after its write. If that fails, assignMissingVIPs catches up. Only the leader may call it.
+func (j CatalogMesh) AssignVirtualIPs(ctx context.Context, changed []configentry.Content) {
+	tx, _ := j.DB.Read()
+	var names []string
+	for _, c := range changed {
+		if row, _, _ := configentry.Get(nil, tx, c.Kind, c.Name); row != nil && slices.Contains(virtualIPKinds, c.Kind) {
+			names = appendServiceNames(names, row)
+		}
+	}
+	_ = assignVIPs(ctx, j.Applier, tx, names) // the write itself has succeeded
+}
+
+// assignVIPs assigns a virtual IP to each of the services that has none in tx.
+func assignVIPs(ctx context.Context, applier endpoint.Applier, tx *store.Txn, names []string) error {
+	var missing []string
+	for _, name := range names {
+		row, _, err := virtualip.Get(nil, tx, name)
+		if err != nil {
+			return err
+		}
+		if row == nil && virtualip.CanAssign(name) { // any other name would fail its whole batch
+			missing = append(missing, name)
+		}
+	}
+	for services := range batch.Split(batch.LogEntryLimit(), missing, batch.StringSize) {
+		if _, err := applier.Apply(ctx, virtualip.TypeAssign, &virtualip.Assignment{Services: services}); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
 // lookupVirtualIP returns a service's virtual IP, or "".
 func (j CatalogMesh) lookupVirtualIP(service string) (string, error) {
 	tx, _ := j.DB.Read()
@@ -78,8 +111,9 @@ func (j CatalogMesh) lookupVirtualIP(service string) (string, error) {
 // assignInterval limits how often the leader looks for services without a virtual IP.
 const assignInterval = 100 * time.Millisecond
 
-// assignMissingVIPs assigns virtual IPs to the services named in configuration entries. A proxy's service gets its IP
-// when the proxy is registered, so the catalog is read only once, for proxies registered by an earlier version.
+// assignMissingVIPs assigns virtual IPs to the services named in configuration entries, such as replicated ones. A
+// proxy's service gets its IP when the proxy is registered, so the catalog is read only once, for proxies registered by
+// an earlier version.
 func (a *meshAPI) assignMissingVIPs(ctx context.Context) error {
 	tx, _ := a.DB.Read()
 	registered, err := meshServiceNames(tx)
@@ -94,20 +128,8 @@ func (a *meshAPI) assignMissingVIPs(ctx context.Context) error {
 			return err
 		}
 		names, registered = append(names, registered...), nil
-		var missing []string
-		for _, name := range names {
-			row, _, err := virtualip.Get(nil, tx, name)
-			if err != nil {
-				return err
-			}
-			if row == nil && virtualip.CanAssign(name) { // any other name would fail its whole batch
-				missing = append(missing, name)
-			}
-		}
-		for services := range batch.Split(batch.LogEntryLimit(), missing, batch.StringSize) {
-			if _, err := a.Applier.Apply(ctx, virtualip.TypeAssign, &virtualip.Assignment{Services: services}); err != nil {
-				return err
-			}
+		if err := assignVIPs(ctx, a.Applier, tx, names); err != nil {
+			return err
 		}
 		if err := ws.WatchCtx(ctx); err != nil {
 			return nil
@@ -132,34 +154,40 @@ func meshServiceNames(tx *store.Txn) (names []string, err error) {
 	return slices.Compact(names), err
 }
 
+// virtualIPKinds are the kinds of configuration entries that give services a virtual IP.
+var virtualIPKinds = []string{
+	entry.KindServiceDefaults, entry.KindServiceResolver, entry.KindServiceSplitter, entry.KindServiceRouter,
+	entry.KindServiceIntentions, entry.KindTerminatingGateway,
+}
+
 // configEntryServiceNames returns the services that get a virtual IP because a configuration entry names them.
 func configEntryServiceNames(ws store.WatchSet, tx *store.Txn) ([]string, error) {
 	var names []string
-	for _, kind := range []string{
-		entry.KindServiceDefaults, entry.KindServiceResolver, entry.KindServiceSplitter, entry.KindServiceRouter, entry.KindServiceIntentions,
-	} {
+	for _, kind := range virtualIPKinds {
 		rows, _, err := configentry.List(ws, tx, kind)
 		if err != nil {
 			return nil, err
 		}
 		for _, row := range rows {
-			if row.Name != entry.Wildcard {
-				names = append(names, row.Name)
-			}
-		}
-	}
-	rows, _, err := configentry.List(ws, tx, entry.KindTerminatingGateway)
-	if err != nil {
-		return nil, err
-	}
-	for _, row := range rows {
-		if e, err := row.Entry(); err == nil {
-			for _, s := range e.(*entry.TerminatingGateway).Services {
-				if s.Name != entry.Wildcard {
-					names = append(names, s.Name)
-				}
-			}
+			names = appendServiceNames(names, row)
 		}
 	}
 	return names, nil
+}
+
+// appendServiceNames appends the services that get a virtual IP from an entry of one of the virtualIPKinds.
+func appendServiceNames(names []string, row *configentry.Row) []string {
+	add := func(name string) {
+		if name != entry.Wildcard {
+			names = append(names, name)
+		}
+	}
+	if row.Kind != entry.KindTerminatingGateway {
+		add(row.Name)
+	} else if e, err := row.Entry(); err == nil {
+		for _, s := range e.(*entry.TerminatingGateway).Services {
+			add(s.Name)
+		}
+	}
+	return names
 }
