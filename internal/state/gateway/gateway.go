@@ -1,7 +1,8 @@
 // Package gateway determines which services the ingress and terminating gateways expose.
 //
-// The ingress-gateway and terminating-gateway config entries name services, or "*" for all services in the catalog. The
-// result is computed on each read, so it needs no table.
+// The ingress-gateway and terminating-gateway config entries name services, or "*" for all services in the catalog. For
+// a terminating gateway, "*" also matches the service-defaults entries with a Destination. The result is computed on
+// each read, so it needs no table.
 //
 // Source: the public documentation of both kinds of entries.
 package gateway
@@ -118,6 +119,9 @@ func (r *reader) exposesService(row *configentry.Row, service string) (bool, err
 	if target.Connect {
 		return res.Found && slices.ContainsFunc(wildcards, func(l Link) bool { return l.Protocol == r.serviceProtocol(service) }), nil
 	}
+	if r.isDestination(service) {
+		return true, nil
+	}
 	instances, err := catalog.Instances(r.tx, target)
 	return slices.ContainsFunc(instances, func(in catalog.Instance) bool { return nonMeshServiceName(in.Service) != "" }), err
 }
@@ -163,22 +167,17 @@ func (r *reader) linksForEntry(row *configentry.Row) ([]Link, error) {
 
 // expandWildcards returns a link for each service that a wildcard matches and that is not named explicitly.
 func (r *reader) expandWildcards(wildcards, named []Link) ([]Link, error) {
-	services, res, err := catalog.Services(r.ws, r.tx)
+	names, err := r.wildcardCandidates(wildcards[0].Kind)
 	if err != nil {
 		return nil, err
 	}
-	r.index = max(r.index, res.Index)
 	seen := map[string]bool{}
 	for _, l := range named {
 		seen[strings.ToLower(l.Service)] = true
 	}
 	var links []Link
-	for _, s := range services {
-		name := s.MeshServiceName() // an ingress gateway leads into the mesh
-		if wildcards[0].Kind == entry.KindTerminatingGateway {
-			name = nonMeshServiceName(s)
-		}
-		if name == "" || seen[strings.ToLower(name)] {
+	for _, name := range names {
+		if seen[strings.ToLower(name)] {
 			continue
 		}
 		seen[strings.ToLower(name)] = true
@@ -191,6 +190,48 @@ func (r *reader) expandWildcards(wildcards, named []Link) ([]Link, error) {
 		}
 	}
 	return links, nil
+}
+
+// wildcardCandidates returns the services that a wildcard in an entry of this kind can match. Names can repeat.
+func (r *reader) wildcardCandidates(kind string) ([]string, error) {
+	services, res, err := catalog.Services(r.ws, r.tx)
+	if err != nil {
+		return nil, err
+	}
+	r.index = max(r.index, res.Index)
+	var names []string
+	for _, s := range services {
+		name := s.MeshServiceName() // an ingress gateway leads into the mesh
+		if kind == entry.KindTerminatingGateway {
+			name = nonMeshServiceName(s)
+		}
+		if name != "" {
+			names = append(names, name)
+		}
+	}
+	if kind != entry.KindTerminatingGateway {
+		return names, nil
+	}
+	r.index = max(r.index, configentry.KindIndex(r.tx, entry.KindServiceDefaults))
+	rows, _, err := configentry.List(r.ws, r.tx, entry.KindServiceDefaults)
+	for _, row := range rows {
+		if e, _ := row.Entry(); hasDestination(e) { // a newer version may have written it
+			names = append(names, row.Name)
+		}
+	}
+	return names, err
+}
+
+// isDestination reports whether a service's service-defaults entry has a Destination.
+func (r *reader) isDestination(service string) bool {
+	r.index = max(r.index, configentry.KindIndex(r.tx, entry.KindServiceDefaults))
+	return hasDestination(r.configEntries().Entry(entry.KindServiceDefaults, service))
+}
+
+// hasDestination reports whether e is a service-defaults entry with a Destination that a wildcard matches.
+func hasDestination(e entry.Entry) bool {
+	d, ok := e.(*entry.ServiceDefaults)
+	return ok && d.Destination != nil && d.Name != api.ConsulService && d.Name != entry.Wildcard
 }
 
 // nonMeshServiceName returns the name of a service that does not support the mesh's protocol itself, or "".

@@ -75,6 +75,7 @@ const (
 	terminateAll = `terminating-gateway gw "Services":[{"Name":"*"}]`
 	ingressAll   = `ingress-gateway gw "Listeners":[{"Port":80,"Protocol":"http","Services":[{"Name":"*"}]}]`
 	defaultHTTP  = `proxy-defaults global "Config":{"protocol":"http"}`
+	destination  = `"Destination":{"Addresses":["a.example.com"],"Port":443}`
 )
 
 func TestLinkedServices(t *testing.T) {
@@ -83,6 +84,16 @@ func TestLinkedServices(t *testing.T) {
 		"a terminating wildcard matches only services outside the mesh": {
 			[]string{terminateAll, "plain b", "plain a", "native c", "proxy d", "plain consul"},
 			[]string{"a:0*", "b:0*"},
+		},
+		"a terminating wildcard matches each destination once": {
+			[]string{
+				terminateAll, "service-defaults b " + destination, "service-defaults a " + destination, "plain a",
+				`service-defaults c "Protocol":"http"`, "service-defaults consul " + destination,
+			},
+			[]string{"a:0*", "b:0*"},
+		},
+		"an ingress wildcard matches no destination": {
+			[]string{ingressAll, defaultHTTP, "service-defaults a " + destination}, nil,
 		},
 		"a name overrides the wildcard, in any case, and needs no instance": {
 			[]string{`terminating-gateway gw "Services":[{"Name":"*"},{"Name":"z"},{"Name":"A"}]`, "plain a"},
@@ -119,7 +130,7 @@ func TestBothDirectionsAgreeAndChangesRaiseTheIndex(t *testing.T) {
 		s, random := newState(t), rand.New(rand.NewPCG(1, 2))
 		writes := []string{wildcard, strings.Replace(wildcard, "*", "a", 1), defaultHTTP}
 		writes = append(writes, `proxy-defaults global "Config":{"protocol":"tcp"}`,
-			`service-defaults b "Protocol":"http"`)
+			`service-defaults b "Protocol":"http"`, "service-defaults b "+destination)
 		for _, verb := range []string{"plain", "native", "proxy", "remove"} {
 			writes = append(writes, verb+" a", verb+" b", verb+" c")
 		}
