@@ -210,11 +210,17 @@ func (d *defaults) mergeUpstream(u *upstream, p *proxySettings) {
 	maps.Copy(merged, u.Config)
 	u.Config = merged
 	u.MeshGateway.Mode = cmp.Or(u.MeshGateway.Mode, gateway, p.MeshGateway.Mode)
+	if u.CentrallyConfigured { // Consul repeats the mode in the opaque config
+		setIfNonZero(merged, "mesh_gateway", u.MeshGateway)
+	}
 }
 
 // upstreamProtocol returns the protocol of an upstream's destination service, or "" for the default.
 func (d *defaults) upstreamProtocol(u *upstream) string {
-	if u.DestinationName != entry.Wildcard && u.DestinationPeer == "" {
+	if u.DestinationName == entry.Wildcard {
+		return ""
+	}
+	if u.DestinationPeer == "" {
 		if protocol := serviceDefaultsOrEmpty(d.source, u.DestinationName).Protocol; protocol != "" {
 			return protocol
 		}

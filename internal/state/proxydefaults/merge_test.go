@@ -2,7 +2,6 @@ package proxydefaults_test
 
 import (
 	"encoding/json"
-	"maps"
 	"os"
 	"slices"
 	"strings"
@@ -34,14 +33,16 @@ func (e entries) add(t *testing.T, text string) {
 // merge-central-config. These differences are ignored:
 //
 //   - Consul names the namespace and partition "default" of added upstreams, which other routes omit in this edition.
-//   - Consul leaves out the type of added upstreams, which is the default, and shows limits without a value as null.
+//   - Consul leaves out the type of added upstreams, which is the default.
+//   - Consul merges the agent's result a second time, which changes the opaque config of upstreams. It is compared with
+//     the agent's response instead.
 //   - The order of added upstreams is not stable in Consul.
 func TestRecorded(t *testing.T) {
 	text, err := os.ReadFile("testdata/recorded.txt")
 	if err != nil {
 		t.Fatal(err)
 	}
-	var registered struct{ Proxy json.RawMessage }
+	var registered, agent struct{ Proxy json.RawMessage }
 	var want string
 	source := entries{}
 	lines := strings.Split(string(text), "\n")
@@ -52,6 +53,11 @@ func TestRecorded(t *testing.T) {
 		if body, ok := strings.CutPrefix(line, "PUT /config "); ok {
 			source.add(t, body)
 		}
+		if line == "GET /agent/service/p " {
+			if err := json.Unmarshal([]byte(strings.TrimPrefix(lines[i+1], "  200 ")), &agent); err != nil {
+				t.Fatal(err)
+			}
+		}
 		if line == "GET /catalog/service/p?merge-central-config " {
 			_, want, _ = strings.Cut(lines[i+1], `"ServiceProxy":`)
 		}
@@ -60,7 +66,11 @@ func TestRecorded(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if d := cmp.Diff(normalizeForComparison(t, once), normalizeForComparison(t, []byte(want))); d != "" {
+	recorded := normalizeForComparison(t, []byte(want))
+	for i, u := range normalizeForComparison(t, agent.Proxy)["Upstreams"].([]any) {
+		recorded["Upstreams"].([]any)[i].(map[string]any)["Config"] = u.(map[string]any)["Config"]
+	}
+	if d := cmp.Diff(normalizeForComparison(t, once), recorded); d != "" {
 		t.Errorf("got - recorded +:\n%s", d)
 	}
 	if again, err := proxydefaults.Merge(once, "web", source); err != nil || string(again) != string(once) {
@@ -82,9 +92,6 @@ func normalizeForComparison(t *testing.T, text []byte) map[string]any {
 		delete(u, "DestinationPartition")
 		if u["DestinationType"] == "" {
 			u["DestinationType"] = "service"
-		}
-		if limits, ok := u["Config"].(map[string]any)["limits"].(map[string]any); ok {
-			maps.DeleteFunc(limits, func(_ string, v any) bool { return v == nil })
 		}
 	}
 	slices.SortFunc(upstreams, func(a, b any) int {
@@ -116,6 +123,18 @@ func TestMerge(t *testing.T) {
 		}, `{"Mode":"","Config":{"protocol":"http"},"Upstreams":[{"DestinationType":"service","DestinationName":"u","Datacenter":"","Config":{"protocol":"grpc"},"MeshGateway":{}},` +
 			`{"DestinationType":"service","DestinationName":"v","Datacenter":"","Config":{"protocol":"http"},"MeshGateway":{}},` +
 			`{"DestinationType":"prepared_query","DestinationName":"u","Datacenter":"","MeshGateway":{}}],"MeshGateway":{},"Expose":{}}`},
+		{"added upstreams repeat the gateway mode, and * has no global protocol",
+			`{"Mode":"transparent","Upstreams":[{"DestinationName":"u"}]}`, []string{
+				`{"Kind":"proxy-defaults","Name":"global","Config":{"protocol":"http"},"MeshGateway":{"Mode":"remote"}}`,
+				`{"Kind":"service-defaults","Name":"w","UpstreamConfig":{"Overrides":[{"Name":"o","MeshGateway":{"Mode":"local"}}]}}`,
+			}, `{"Mode":"transparent","Config":{"protocol":"http"},"Upstreams":[` +
+				`{"DestinationType":"service","DestinationName":"u","Datacenter":"",` +
+				`"Config":{"protocol":"http"},"MeshGateway":{"Mode":"remote"}},` +
+				`{"DestinationType":"service","DestinationName":"o","Datacenter":"",` +
+				`"Config":{"mesh_gateway":{"Mode":"local"},"protocol":"http"},"MeshGateway":{"Mode":"local"},"CentrallyConfigured":true},` +
+				`{"DestinationType":"service","DestinationName":"*","Datacenter":"",` +
+				`"Config":{"mesh_gateway":{"Mode":"remote"}},"MeshGateway":{"Mode":"remote"},"CentrallyConfigured":true}` +
+				`],"MeshGateway":{"Mode":"remote"},"Expose":{}}`},
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			source := entries{}
