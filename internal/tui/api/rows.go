@@ -297,6 +297,15 @@ type NodeServices struct {
 	Services []*Service
 }
 
+// OnlyFor returns j, or nothing if it belongs to a node with another name. The catalog also finds nodes by ID prefix,
+// which a name such as "db" can be.
+func (j NodeServices) OnlyFor(name string) NodeServices {
+	if j.Node != nil && !strings.EqualFold(j.Node.Node, name) {
+		return NodeServices{}
+	}
+	return j
+}
+
 // Raft is the row of the raft topic.
 type Raft struct {
 	Leader, LeaderAddr                       string

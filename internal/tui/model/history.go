@@ -91,7 +91,7 @@ func readServiceNamesByInstance(ctx context.Context, a *poll.Agent, nodes []stri
 			continue
 		}
 		all[name] = map[string]string{}
-		for _, i := range on.Services {
+		for _, i := range on.OnlyFor(name).Services {
 			all[name][i.ID] = i.Service
 		}
 	}

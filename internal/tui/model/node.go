@@ -102,7 +102,7 @@ func (s *nodeDetailSection) readLoops(a *poll.Agent, in source.Interest) []readL
 			})
 		})
 		poll.Watch(ctx, a, "/v1/catalog/node-services/"+url.PathEscape(in.Node), nil, poll.MinWatchInterval, failSectionsFunc(&s.sectionBase), func(is tuiapi.NodeServices, stale bool) {
-			on, have[0] = is, true
+			on, have[0] = is.OnlyFor(in.Node), true
 			publish(stale)
 		})
 	}}}

@@ -352,6 +352,32 @@ func TestHealthIsWatchedOnEveryPage(t *testing.T) {
 	}
 }
 
+// TestNodeFoundByIDPrefixIsNotShown lets the catalog return the node "other" for both names, as it does if there is no
+// node "db" and that node's ID starts with db.
+func TestNodeFoundByIDPrefixIsNotShown(t *testing.T) {
+	const other = `{"Node":{"ID":"db000000-0000-0000-0000-000000000000","Node":"other"},"Services":[{"ID":"web"}]}`
+	synctest.Test(t, func(t *testing.T) {
+		for name, shown := range map[string]bool{"db": false, "OTHER": true} {
+			agent := &fakeAgent{responses: map[string]string{
+				"/v1/catalog/node-services/" + name: other, "/v1/health/node/" + name: `[]`,
+			}}
+			endpoint := tuiapi.Endpoint{Name: "a", URL: "http://a", HTTP: &http.Client{Transport: agent}}
+			s, err := watcher.New(watcher.Config{Endpoints: []tuiapi.Endpoint{endpoint}})
+			if err != nil {
+				t.Fatal(err)
+			}
+			s.SetInterest(source.Interest{Node: name})
+			stop := runInBackground(s)
+			time.Sleep(3 * time.Second)
+			got := s.Current().Node
+			stop()
+			if (got.Node != nil) != shown || (len(got.Services) > 0) != shown {
+				t.Errorf("%s: got %+v, want shown = %t", name, got, shown)
+			}
+		}
+	})
+}
+
 // TestMaintenanceIsNotAFailure reads a node in maintenance mode with one of two instances of a
 // service: neither the node nor the service may count as critical, and the reason must be shown.
 func TestMaintenanceIsNotAFailure(t *testing.T) {
