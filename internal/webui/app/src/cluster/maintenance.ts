@@ -22,10 +22,12 @@ export function servicesLosingLastInstance(removed: { Service: string; healthy: 
 
 /** Fetches a node's instances with their health. */
 async function fetchNodeInstances(node: string): Promise<{ Service: string; healthy: boolean }[]> {
-  const [{ Services }, checks] = await Promise.all([
-    get<{ Services: Service[] | null }>(encodePath`catalog/node-services/${node}`),
+  const [{ Node, Services }, checks] = await Promise.all([
+    get<{ Node: { Node: string } | null; Services: Service[] | null }>(encodePath`catalog/node-services/${node}`),
     get<Check[]>(encodePath`health/node/${node}`),
   ]);
+  // The catalog also finds nodes by ID prefix, which a name such as "db" can be.
+  if (Node?.Node.toLowerCase() !== node.toLowerCase()) return [];
   return (Services ?? []).map(s => {
     const health = worstHealth(checks.filter(c => !c.ServiceID || c.ServiceID === s.ID));
     return { Service: s.Service, healthy: health === 'passing' || health === 'warning' };
