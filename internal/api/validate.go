@@ -22,7 +22,7 @@ const wanFederationMetaKey = ReservedMetaPrefix + "wan-federation"
 // ValidateServiceMeta fails with Consul's message if meta is not valid for an instance of the kind.
 func ValidateServiceMeta(kind string, meta map[string]string) error {
 	if len(meta) > maxMetaPairs {
-		return fmt.Errorf("Node metadata cannot contain more than %d key/value pairs", maxMetaPairs) // Consul's text
+		return fmt.Errorf("Node metadata cannot contain more than %d key/value pairs", maxMetaPairs) //nolint:staticcheck // Consul's text
 	}
 	for _, key := range slices.Sorted(maps.Keys(meta)) {
 		if problem := metaPairProblem(kind, key, meta[key]); problem != "" {

@@ -230,7 +230,7 @@ func (a *intentionAPI) denyMissingDestination(ctx context.Context, r *httpapi.Re
 func (a *intentionAPI) handleCreateLegacyIntention(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
 	b := &intentionBody{}
 	if err := r.DecodeBody(b, false); err != nil {
-		return nil, failure.Newf(failure.Invalid, "Failed to decode request body: %v", err) //nolint:errorlint // Consul returns 500
+		return nil, failure.Newf(failure.Invalid, "Failed to decode request body: %v", err) // Consul returns 500
 	}
 	if err := cmp.Or(b.checkPartitions(), b.checkNamespaces(), b.resolveLegacyNames(), b.checkSource()); err != nil {
 		return nil, err

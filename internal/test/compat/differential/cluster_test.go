@@ -34,7 +34,7 @@ func (r response) succeeded() bool { return r.status/100 == 2 }
 // startCluster starts a server and a client agent of binary, and creates the limited tokens.
 func startCluster(t *testing.T, binary string) *cluster {
 	t.Helper()
-	dir, err := os.MkdirTemp("/dev/shm", "differential") // on a disk, fsync takes most of the time
+	dir, err := os.MkdirTemp("/dev/shm", "differential") //nolint:usetesting // on a disk, fsync takes most of the time
 	if err != nil {
 		dir = t.TempDir()
 	}

@@ -36,7 +36,7 @@ func (e *engine) shrink(f *finding, budget int) (reproduced bool) {
 			try(slices.Delete(slices.Clone(f.requests), max(0, end-size), end))
 		}
 	}
-	for i := len(f.requests) - 1; i >= 0; i-- {
+	for i := range slices.Backward(f.requests) { // the number of requests no longer changes
 		// After a success, position n holds the next variant that has not been tried.
 		for n, variants := 0, simplerRequests(f.requests[i]); n < len(variants) && budget > 0; {
 			if try(slices.Replace(slices.Clone(f.requests), i, i+1, variants[n])) {
