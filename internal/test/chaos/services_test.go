@@ -26,8 +26,9 @@ const (
 	probeInterval = time.Second
 	suspicionMin  = 4 * probeInterval
 	detection     = (members-1)*probeInterval + probeInterval + 6*suspicionMin
-	// reconnection is Serf's default interval for reconnecting to a failed member.
-	reconnection = 30 * time.Second
+	// reconnection allows for four rounds of push/pull and of Serf's reconnects. One is not always enough: members skip
+	// a reconnect at random, and skip a push/pull while they suspect all others.
+	reconnection = 4 * 30 * time.Second
 	// settling allows for the leader's write to reach followers and caches, on a host that other processes may slow
 	// down. A cache that misses the change and needs the next full comparison takes a minute.
 	settling = 10 * time.Second
