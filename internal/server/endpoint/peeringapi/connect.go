@@ -17,6 +17,7 @@ import (
 )
 
 // establishDelay delays a new peering's first connection, so that clients waiting for the Establishing state see it.
+// The delay ends when a client has read that state: Terraform expects later reads to agree with each other.
 const establishDelay = 300 * time.Millisecond
 
 // reconnectTimeout is how long a new leader waits for peers to reconnect before it marks their peerings as failing.
@@ -125,8 +126,8 @@ func (a *peeringAPI) setPeeringState(ctx context.Context, p *peering.Peering, st
 // maintainConnection keeps this cluster connected to the one whose token was used, until ctx is canceled or the peer
 // deletes the peering.
 func (a *peeringAPI) maintainConnection(ctx context.Context, p *peering.Peering) {
-	if p.State == peering.Establishing && !backoff.Sleep(ctx, establishDelay) {
-		return
+	if id, read := a.readWhileEstablishing.Watch(); p.State == peering.Establishing && id != p.ID {
+		backoff.SleepUntilSignal(ctx, read, establishDelay)
 	}
 	delays := backoff.New(minBackoff, maxBackoff)
 	for ctx.Err() == nil {

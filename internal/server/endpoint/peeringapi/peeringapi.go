@@ -37,6 +37,7 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/failure"
 	"github.com/ctl-sh/ctl/internal/util/lifecycle"
 	"github.com/ctl-sh/ctl/internal/util/logging"
+	"github.com/ctl-sh/ctl/internal/util/watchable"
 )
 
 // Config contains what the endpoint needs to know about its agent. Only servers set more than Disabled.
@@ -74,6 +75,8 @@ type peeringAPI struct {
 	links    linkSet
 	// establishing contains the addresses, []string, of clusters whose token is being redeemed, by server name.
 	establishing sync.Map
+	// readWhileEstablishing is the ID of the last peering that a client read in that state; see establishDelay.
+	readWhileEstablishing watchable.Value[string]
 	// limits contains a *peerLimits for each peering ID.
 	limits sync.Map
 }
@@ -234,6 +237,9 @@ func (a *peeringAPI) handleGetPeering(ctx context.Context, r *httpapi.Request) (
 	})
 	if err == nil && found == nil {
 		err = failure.Newf(failure.NotFound, "Peering not found for %q", name)
+	}
+	if found != nil && found.State == peering.Establishing {
+		a.readWhileEstablishing.Set(found.ID)
 	}
 	return &httpapi.Response{Meta: &meta, Body: found}, err
 }
