@@ -83,12 +83,19 @@ func (r *Request) NeedsWANAddresses(datacenter string) bool {
 // case-insensitive. It fails as BadRequest, with the text that clients expect, if the body is
 // empty, invalid or, unless lenient, contains unknown fields.
 func (r *Request) DecodeBody(v any, lenient bool) error {
+	return r.decodeBody("Request decode failed", v, lenient)
+}
+
+// DecodeStrict is like DecodeBody without lenient, for routes whose errors start with another prefix.
+func (r *Request) DecodeStrict(prefix string, v any) error { return r.decodeBody(prefix, v, false) }
+
+func (r *Request) decodeBody(prefix string, v any, lenient bool) error {
 	d := json.NewDecoder(bytes.NewReader(r.Body))
 	if !lenient {
 		d.DisallowUnknownFields()
 	}
 	if err := d.Decode(v); err != nil {
-		return failure.Newf(failure.BadRequest, "Request decode failed: %w", err)
+		return failure.Newf(failure.BadRequest, "%s: %w", prefix, err)
 	}
 	r.SetDecoded(v)
 	return nil

@@ -160,8 +160,8 @@ func TestHTTPConventions(t *testing.T) {
 		{name: "cas that does not match", request: "PUT /v1/kv/" + sampleKey + "?cas=1", body: "x", wantStatus: 200, wantBody: "false"},
 		{name: "operator: neither id nor address", request: "DELETE /v1/operator/raft/peer", wantStatus: 400, wantBody: "*"},
 		{name: "operator: bad cas", request: "PUT /v1/operator/autopilot/configuration?cas=x", body: "{}", wantStatus: 400, wantBody: "*"},
-		{name: "operator: unknown member", request: "PUT /v1/operator/autopilot/configuration", body: `{"Nope":1}`, wantStatus: 400, wantBody: `Error parsing autopilot config: Request decode failed: json: unknown field "Nope"`},
-		{name: "operator: empty body", request: "PUT /v1/operator/autopilot/configuration", wantStatus: 400, wantBody: "Error parsing autopilot config: Request decode failed: EOF"},
+		{name: "operator: unknown member", request: "PUT /v1/operator/autopilot/configuration", body: `{"Nope":1}`, wantStatus: 400, wantBody: `Error parsing autopilot config: json: unknown field "Nope"`},
+		{name: "operator: empty body", request: "PUT /v1/operator/autopilot/configuration", wantStatus: 400, wantBody: "Error parsing autopilot config: EOF"},
 	}
 	forEachRole(t, func(t *testing.T, v *testAgent) {
 		for _, e := range tests {

@@ -83,7 +83,7 @@ type authMethodBody struct {
 // handlePutAuthMethod creates or replaces the method that the path or the body names.
 func (a authMethodHandlers) handlePutAuthMethod(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
 	var b authMethodBody
-	if err := decodeBody(r, "AuthMethod decoding failed", &b); err != nil {
+	if err := r.DecodeStrict("AuthMethod decoding failed", &b); err != nil {
 		return nil, err
 	}
 	name := r.PathValue("name")
@@ -178,7 +178,7 @@ func (a authMethodHandlers) bindingRuleResponse(row *acl.BindingRule, meta query
 
 func (a authMethodHandlers) handlePutBindingRule(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
 	var b acl.BindingRule
-	if err := decodeBody(r, "BindingRule decoding failed", &b); err != nil {
+	if err := r.DecodeStrict("BindingRule decoding failed", &b); err != nil {
 		return nil, err
 	}
 	op, id, err := resolveWriteTarget(r, "BindingRule", b.ID)

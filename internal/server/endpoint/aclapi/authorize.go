@@ -37,7 +37,7 @@ type authzCheck struct {
 // ?explain it also reports the deciding rule.
 func (a *aclAPI) handleCheckPermissions(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
 	var checks []authzCheck
-	if err := decodeBody(r, "Failed to decode request body", &checks); err != nil {
+	if err := r.DecodeStrict("Failed to decode request body", &checks); err != nil {
 		return nil, err
 	}
 	if len(checks) > maxAuthzChecks {

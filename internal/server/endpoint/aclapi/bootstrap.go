@@ -36,7 +36,7 @@ func (a *aclAPI) handleBootstrap(ctx context.Context, r *httpapi.Request) (*http
 	}
 	var b struct{ BootstrapSecret string }
 	if len(r.Body) > 0 {
-		if err := decodeBody(r, "Request decoding failed", &b); err != nil {
+		if err := r.DecodeStrict("Request decoding failed", &b); err != nil {
 			return nil, err
 		}
 	}

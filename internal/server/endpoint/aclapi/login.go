@@ -25,7 +25,7 @@ func (a *aclAPI) handleLogin(ctx context.Context, r *httpapi.Request) (*httpapi.
 		AuthMethod, BearerToken string
 		Meta                    map[string]string
 	}
-	if err := decodeBody(r, "Failed to decode request body", &b); err != nil {
+	if err := r.DecodeStrict("Failed to decode request body", &b); err != nil {
 		return nil, err
 	}
 	if err := a.checkLocalTokensEnabled(); err != nil {

@@ -88,7 +88,7 @@ const maxNewPolicyNameBytes = 128
 
 func (a policyHandlers) handlePutPolicy(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
 	var b policyBody
-	if err := decodeBody(r, "Policy decoding failed", &b); err != nil {
+	if err := r.DecodeStrict("Policy decoding failed", &b); err != nil {
 		return nil, err
 	}
 	if b.ID != "" && r.Path == "/v1/acl/policy" {

@@ -1,7 +1,6 @@
 package aclapi
 
 import (
-	"bytes"
 	"encoding/json"
 	"errors"
 	"slices"
@@ -15,18 +14,6 @@ import (
 	"github.com/ctl-sh/ctl/internal/state/acl"
 	"github.com/ctl-sh/ctl/internal/util/failure"
 )
-
-// decodeBody decodes the request's body into v. It fails with BadRequest, starting with prefix, if the body is invalid
-// or has an unknown field, which may be a misspelled restriction.
-func decodeBody(r *httpapi.Request, prefix string, v any) error {
-	d := json.NewDecoder(bytes.NewReader(r.Body))
-	d.DisallowUnknownFields()
-	if err := d.Decode(v); err != nil {
-		return failure.Newf(failure.BadRequest, "%s: %w", prefix, err)
-	}
-	r.SetDecoded(v)
-	return nil
-}
 
 // ignoredFields are the fields of responses that clients send back.
 type ignoredFields struct {

@@ -136,7 +136,7 @@ type roleBody struct {
 
 func (a roleHandlers) handlePutRole(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
 	var b roleBody
-	if err := decodeBody(r, "Role decoding failed", &b); err != nil {
+	if err := r.DecodeStrict("Role decoding failed", &b); err != nil {
 		return nil, err
 	}
 	op, id, err := resolveWriteTarget(r, "Role", b.ID)

@@ -312,7 +312,7 @@ const tokenDecodingFailed = "Token decoding failed"
 
 func (a *aclAPI) handleCreateToken(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
 	var b tokenBody
-	if err := decodeBody(r, tokenDecodingFailed, &b); err != nil {
+	if err := r.DecodeStrict(tokenDecodingFailed, &b); err != nil {
 		return nil, err
 	}
 	return a.createTokenFromBody(ctx, &b)
@@ -382,7 +382,7 @@ func (a *aclAPI) readBackTokenResponse(ctx context.Context, accessor string) (*h
 // handleUpdateToken creates a token if the path has no accessor.
 func (a *aclAPI) handleUpdateToken(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
 	var b tokenBody
-	if err := decodeBody(r, tokenDecodingFailed, &b); err != nil {
+	if err := r.DecodeStrict(tokenDecodingFailed, &b); err != nil {
 		return nil, err
 	}
 	id := r.PathValue("id")
@@ -425,7 +425,7 @@ func (a *aclAPI) findUnexpiredToken(ctx context.Context, get func(store.WatchSet
 
 func (a *aclAPI) handleCloneToken(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
 	var b tokenBody // only Description is used
-	if err := decodeBody(r, tokenDecodingFailed, &b); err != nil {
+	if err := r.DecodeStrict(tokenDecodingFailed, &b); err != nil {
 		return nil, err
 	}
 	id, err := parsePathAccessor(r)

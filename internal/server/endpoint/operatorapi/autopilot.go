@@ -110,8 +110,8 @@ func (a *operatorAPI) handleSetAutopilotConfig(ctx context.Context, r *httpapi.R
 	}
 	// Missing fields take their defaults, not the current values.
 	body := newAutopilotConfigJSON(autopilot.DefaultConfig())
-	if err := r.DecodeBody(body, false); err != nil {
-		return nil, failure.Newf(failure.BadRequest, "Error parsing autopilot config: %w", err)
+	if err := r.DecodeStrict("Error parsing autopilot config", body); err != nil {
+		return nil, err
 	}
 	change := &autopilot.Change{Config: body.toConfig()}
 	if r.Has("cas") {

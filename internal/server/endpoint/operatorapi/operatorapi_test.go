@@ -179,9 +179,9 @@ func TestRoutes(t *testing.T) {
 		{"set with a stale index", "PUT", settings + "?cas=3", "{}", 200, "false", ""},
 		{"set with index 0 before the first change", "PUT", settings + "?cas=0", "{}", 200, "true", ""},
 		{"set with an invalid index", "PUT", settings + "?cas=x", "{}", 400, `Error parsing cas value: strconv.ParseUint: parsing "x": invalid syntax`, ""},
-		{"set an unknown field", "PUT", settings, `{"Foo":1}`, 400, `Error parsing autopilot config: Request decode failed: json: unknown field "Foo"`, ""},
-		{"set without a body", "PUT", settings, "", 400, "Error parsing autopilot config: Request decode failed: EOF", ""},
-		{"set a bad duration", "PUT", settings, `{"LastContactThreshold":"soon"}`, 400, `Error parsing autopilot config: Request decode failed: time: invalid duration "soon"`, ""},
+		{"set an unknown field", "PUT", settings, `{"Foo":1}`, 400, `Error parsing autopilot config: json: unknown field "Foo"`, ""},
+		{"set without a body", "PUT", settings, "", 400, "Error parsing autopilot config: EOF", ""},
+		{"set a bad duration", "PUT", settings, `{"LastContactThreshold":"soon"}`, 400, `Error parsing autopilot config: time: invalid duration "soon"`, ""},
 		{"set a negative duration", "PUT", settings, `{"LastContactThreshold":"-1s"}`, 200, "true", ""},
 		{"set a field without effect", "PUT", settings, `{"UpgradeVersionTag":"x"}`, 200, "true", ""},
 

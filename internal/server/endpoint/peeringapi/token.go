@@ -1,7 +1,6 @@
 package peeringapi
 
 import (
-	"bytes"
 	"context"
 	"crypto/sha256"
 	"encoding/base64"
@@ -104,17 +103,6 @@ func validatePartitionAndMeta(partition string, meta catalog.Labels) error {
 	return nil
 }
 
-// decodeBodyStrict decodes a request body and rejects unknown fields.
-func decodeBodyStrict(r *httpapi.Request, into any) error {
-	d := json.NewDecoder(bytes.NewReader(r.Body))
-	d.DisallowUnknownFields()
-	if err := d.Decode(into); err != nil {
-		return failure.Newf(failure.BadRequest, "Body decoding failed: %w", err)
-	}
-	r.SetDecoded(into)
-	return nil
-}
-
 // handleGeneratePeeringToken creates a peering, or finds the one with the name, and returns a new token for it.
 func (a *peeringAPI) handleGeneratePeeringToken(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
 	var body struct {
@@ -126,7 +114,7 @@ func (a *peeringAPI) handleGeneratePeeringToken(ctx context.Context, r *httpapi.
 	if err := a.requirePeeringAccess(ctx, r, authz.Write); err != nil {
 		return nil, err
 	}
-	if err := decodeBodyStrict(r, &body); err != nil {
+	if err := r.DecodeStrict("Body decoding failed", &body); err != nil {
 		return nil, err
 	}
 	if err := validatePeerName(body.PeerName, "generating a new peering token"); err != nil {
@@ -228,7 +216,7 @@ func (a *peeringAPI) handleEstablishPeering(ctx context.Context, r *httpapi.Requ
 		Partition    string
 		Meta         catalog.Labels
 	}
-	if err := decodeBodyStrict(r, &body); err != nil {
+	if err := r.DecodeStrict("Body decoding failed", &body); err != nil {
 		return nil, err
 	}
 	if body.PeerName != "" && body.PeeringToken == "" {
