@@ -36,23 +36,28 @@ var serviceRoutes = []struct {
 }{
 	{"/v1/health/service/", kindService, catalogapi.NewHealthSelector},
 	{"/v1/health/connect/", kindConnect, catalogapi.NewHealthSelector},
+	{"/v1/health/ingress/", kindIngress, catalogapi.NewHealthSelector},
 	{"/v1/catalog/service/", kindService, catalogapi.NewInstanceSelector},
 	{"/v1/catalog/connect/", kindConnect, catalogapi.NewInstanceSelector},
 }
 
-// Parameters that do not affect the content of the response, and those that filter the instances of
-// a service.
+// Parameters that do not affect the content of the response, and those that select the instances of a service.
 var (
 	otherParams = map[string]bool{
 		"index": true, "wait": true, "stale": true, "consistent": true, "leader": true, "max_stale": true, "cached": true,
 		"pretty": true, "token": true, "dc": true, "datacenter": true, "ns": true, "partition": true, api.ClusterParam: true,
 	}
-	filterParams = map[string]bool{"passing": true, "tag": true, "node-meta": true, "filter": true, httpapi.TranslateOutsideParam: true}
+	filterParams = map[string]bool{
+		"passing": true, "tag": true, "node-meta": true, "filter": true, "peer": true, httpapi.TranslateOutsideParam: true,
+	}
 )
 
 // parseRequest returns the cacheRequest for r. It returns false if the cache cannot serve r, or r is invalid.
 func (s *Store) parseRequest(ctx context.Context, r *httpapi.Request) (cacheRequest, bool) {
 	q := cacheRequest{key: key{dc: s.datacenterUnlessLocal(r.Options.Datacenter), token: r.Options.Token}, indexed: true}
+	if strings.HasSuffix(q.dc, PeerSuffix) { // not a datacenter, although a key would take it for a peer
+		return q, false
+	}
 	whole := r.Path == datacentersPath || r.Path == "/v1/catalog/services" || r.Path == intentionapi.Path+"/match"
 	q.cached, q.indexed = whole, r.Path != datacentersPath
 	for _, t := range serviceRoutes {
@@ -60,12 +65,14 @@ func (s *Store) parseRequest(ctx context.Context, r *httpapi.Request) (cacheRequ
 		if !ok {
 			continue
 		}
-		q.cached = true
-		if name == "" || !hasOnlyKnownParams(r.Query) || q.dc != "" && r.Has(httpapi.TranslateOutsideParam) {
+		q.cached = t.kind != kindIngress
+		peer := r.Query.Get("peer")
+		remoteVariant := q.dc != "" && (peer != "" || r.Has(httpapi.TranslateOutsideParam)) // no key can express these
+		if name == "" || !hasOnlyKnownParams(r.Query) || remoteVariant {
 			break
 		}
 		choose, err := t.choose(ctx, r)
-		q.kind, q.name, q.body = t.kind, strings.ToLower(name), choose
+		q.key, q.body = instancesKey(t.kind, q.dc, peer, name, q.token), choose
 		return q, err == nil
 	}
 	rest := url.Values{}

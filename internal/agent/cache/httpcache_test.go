@@ -541,12 +541,7 @@ func TestCacheReportsResultsHiddenByACLs(t *testing.T) {
 	runWithAgentPair(t, nil, func(t *testing.T, p *agentPair) {
 		p.registerAll(webOne, webTwo)
 		policy := &rulestest.Policy{Rules: `node "n1" { policy = "read" } service "web" { policy = "read" }`}
-		deps := endpoint.Deps{Datacenter: "dc1", DB: p.db, Reader: query.New(query.Config{DB: p.db, Freshness: p}), Authz: policy}
-		var err error
-		p.server, err = httpapi.NewMux(httpapi.Config{Routes: catalogapi.New(deps, catalogapi.Config{}).Routes, Dispatcher: localDispatcher{}})
-		if err != nil {
-			t.Fatal(err)
-		}
+		p.replaceServer(policy, catalogapi.Config{})
 		for target, want := range map[string]string{
 			onWeb + "?cached":            "true",
 			onWeb + "?index=1":           "true",
@@ -653,4 +648,94 @@ func TestWatchersThatDisconnect(t *testing.T) {
 			}
 		}
 	})
+}
+
+// replaceServer gives the pair a server with other permissions and another configuration.
+func (p *agentPair) replaceServer(auth authz.Resolver, c catalogapi.Config) {
+	p.t.Helper()
+	reader := query.New(query.Config{DB: p.db, Freshness: p})
+	deps := endpoint.Deps{Datacenter: "dc1", DB: p.db, Reader: reader, Applier: p, Authz: auth}
+	server, err := httpapi.NewMux(httpapi.Config{Routes: catalogapi.New(deps, c).Routes, Dispatcher: localDispatcher{}})
+	if err != nil {
+		p.t.Fatal(err)
+	}
+	synctest.Wait()
+	p.server = server
+}
+
+// ingressMesh exposes every service through the gateway web-proxy.
+type ingressMesh struct{ catalogapi.Mesh }
+
+func (ingressMesh) IngressGateways(store.WatchSet, *store.Txn, string) ([]string, uint64, error) {
+	return []string{"web-proxy"}, 5, nil
+}
+
+func (ingressMesh) TerminatingGateways(store.WatchSet, *store.Txn, string) ([]string, uint64, error) {
+	return nil, 5, nil
+}
+
+// importFromCatalog returns a configuration in which the peer p exports the local catalog.
+func importFromCatalog() catalogapi.Config {
+	read := func(ws store.WatchSet, tx *store.Txn, peer, service string) ([]catalog.Health, query.Result, error) {
+		target := catalog.Target{Service: service}
+		_, res, err := catalog.Watch(ws, tx, target)
+		if err != nil || peer != "p" {
+			return nil, query.Result{Index: 5}, err
+		}
+		rows, err := catalog.InstanceHealths(tx, target)
+		for i := range rows {
+			node := *rows[i].Node
+			node.PeerName, rows[i].Node = peer, &node
+		}
+		return rows, res, err
+	}
+	return catalogapi.Config{
+		Mesh:         ingressMesh{},
+		ImportedMesh: read,
+		Imported: func(
+			ws store.WatchSet, tx *store.Txn, peer, service string,
+		) (*catalog.Head, func() []catalog.Health, query.Result, error) {
+			rows, res, err := read(ws, tx, peer, service)
+			return &catalog.Head{}, func() []catalog.Health { return rows }, res, err
+		},
+	}
+}
+
+func TestGatewaysAndPeersRespondLikeTheServer(t *testing.T) {
+	for name, auth := range map[string]authz.Resolver{
+		"all permissions": authz.Open{},
+		"web's proxy":     &rulestest.Policy{Rules: `service_prefix "web" { policy = "write" } node "n1" { policy = "read" }`},
+		"reader of web":   &rulestest.Policy{Rules: `service "web" { policy = "read" }`},
+	} {
+		t.Run(name, func(t *testing.T) {
+			runWithAgentPair(t, nil, func(t *testing.T, p *agentPair) {
+				p.registerAll(richRegistrations...)
+				p.replaceServer(auth, importFromCatalog())
+				for _, path := range []string{
+					"/v1/health/ingress/web?", "/v1/health/ingress/WEB?", "/v1/health/connect/WEB?", "/v1/health/ingress/web?peer=p",
+					"/v1/health/service/web?peer=p", "/v1/health/service/web?peer=q", "/v1/health/service/web?peer=",
+					"/v1/health/connect/web?peer=p", "/v1/catalog/service/web?peer=p", "/v1/catalog/connect/web?peer=p",
+				} {
+					for _, selection := range []string{
+						"", "&passing", "&tag=V1", "&node-meta=rack:r1", "&filter=Service.PeerName+%3D%3D+p", "&filter=)", "&sg=g",
+						"&filter=Checks.PeerName+%3D%3D+p", "&filter=ServicePort+!%3D+80", "&pretty", "&dc=p.peer",
+					} {
+						describe := func(h http.Handler) string {
+							w := doGet(t.Context(), h, path+selection+"&index=1&wait=1s", "X-Consul-Token", "secret")
+							w.Header().Del("Content-Length")
+							return fmt.Sprint(w.Code, w.Header(), w.Body)
+						}
+						if got, want := describe(p.client), describe(p.server); got != want {
+							t.Errorf("%s%s:\ngot  %s\nwant %s", path, selection, got, want)
+						}
+					}
+				}
+				for k := range p.store.entries {
+					if k.kind == kindRaw && !strings.Contains(k.name, "sg=") {
+						t.Errorf("got an entry for the query string of %s, want the entry of its service", k.name)
+					}
+				}
+			})
+		})
+	}
 }

@@ -229,6 +229,18 @@ type key struct {
 	dc, name, token string
 }
 
+// instancesKey returns the key of a service's instances in dc or, if peer is set, in that peer. Names are
+// case-insensitive, except that reading a service's proxies and gateways requires service:read on the name as spelled.
+func instancesKey(kind kind, dc, peer, name, token string) key {
+	if peer != "" {
+		dc = peer + PeerSuffix
+	}
+	if kind == kindService {
+		name = strings.ToLower(name)
+	}
+	return key{kind: kind, dc: dc, name: name, token: token}
+}
+
 // requiresLeader reports whether stale reads are ruled out: a lagging server could allow connections that are denied by
 // now.
 func (k key) requiresLeader() bool { return k.kind == kindIntentions }
