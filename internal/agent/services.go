@@ -24,6 +24,7 @@ import (
 	"github.com/ctl-sh/ctl/internal/api/client"
 	"github.com/ctl-sh/ctl/internal/cluster/gossip"
 	"github.com/ctl-sh/ctl/internal/config"
+	"github.com/ctl-sh/ctl/internal/mesh/proxycfg"
 	"github.com/ctl-sh/ctl/internal/util/buildinfo"
 	"github.com/ctl-sh/ctl/internal/util/failure"
 	"github.com/ctl-sh/ctl/internal/util/lifecycle"
@@ -92,7 +93,12 @@ func (a *Agent) initServices(rt *config.Runtime) error {
 	if rt.EnableCentralServiceConfig {
 		s.defaults = sidecar.NewDefaultsWatcher(s.state, api, log)
 	}
-	s.sidecars = sidecar.NewRunner(rt.Connect.RunProxies, s.state.Proxies(), api, a.componentLogger("agent.proxy"))
+	s.sidecars = sidecar.NewRunner(rt.Connect.RunProxies, s.state.Proxies(), proxycfg.Config{
+		API:          api,
+		Cache:        a.cache,
+		ResolveToken: registrationTokens{a.acls}.effectiveToken,
+		Logger:       a.componentLogger("agent.proxy"),
+	})
 	s.events = s.newEventAPI(rt)
 	if err := s.state.Load(); err != nil {
 		return fmt.Errorf("load persisted services from data_dir: %w", err)

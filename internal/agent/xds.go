@@ -80,6 +80,7 @@ func (a *Agent) xdsComponents(rt *config.Runtime) []lifecycle.Component {
 	server := xds.New(xds.Config{
 		Source: &envoy.Source{
 			API:           client.New(a.apiWithCallerToken()),
+			Cache:         a.cache,
 			Node:          rt.NodeName,
 			GatewayToken:  a.terminatingGatewayToken,
 			UpdateLimiter: p.updates,

@@ -2,12 +2,14 @@
 // the owner of an address, the intentions for a service, and all other catalog and health reads that block or use
 // ?cached.
 //
-// DNS and the HTTP API (httpapi.Cache) read from it: if a hundred clients of this agent read the same service, the
-// servers process one blocking query. It never writes. Invariants: responses are immutable snapshots; the first read of
-// a name loads it, later ones are served from the cache; a blocking query keeps an entry up to date until it has not
-// been read for some minutes; the numbers of loads and entries and their total size are limited; names that do not
-// exist are only kept while HTTP clients read them, so that DNS queries for random names use no memory. The token is
-// part of an entry's key.
+// DNS, the HTTP API (httpapi.Cache) and the proxies that this agent configures (proxycfg.Cache) read from it: if a
+// hundred of them read the same service with the same token, the servers process one watch. Proxies pin their entries,
+// which exempts these from eviction and limits. They also share the objects that only they read, such as chains.
+//
+// The cache never writes. Invariants: responses are immutable snapshots; the first read of a name loads it, later ones
+// are served from the cache; a blocking query keeps an entry up to date until it has not been read for some minutes;
+// the numbers of loads and entries and their total size are limited; names that do not exist are only kept while HTTP
+// clients read them, so that DNS queries for random names use no memory. The token is part of an entry's key.
 //
 // A service's entry contains all its instances; a request's filters are applied here, by the code that servers use.
 // Other requests (near) are forwarded, or have an entry per query string.

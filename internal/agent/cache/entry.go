@@ -11,7 +11,6 @@ import (
 	"github.com/ctl-sh/ctl/internal/httpapi"
 	"github.com/ctl-sh/ctl/internal/server/endpoint/catalogapi"
 	"github.com/ctl-sh/ctl/internal/state/intention"
-	"github.com/ctl-sh/ctl/internal/util/backoff"
 	"github.com/ctl-sh/ctl/internal/util/failure"
 	"github.com/ctl-sh/ctl/internal/util/logging"
 )
@@ -59,6 +58,7 @@ type entry struct {
 	used          atomic.Bool  // since the last sweep
 	waiting       atomic.Int64 // number of blocking reads that wait for the next version
 	keepIfMissing atomic.Bool  // kept even if the object does not exist
+	pins          atomic.Int64 // see Store.pinEntry; changed only under the store's mu
 	stop          context.CancelFunc
 
 	idle  int // sweeps without use; guarded by the store's mu
@@ -256,26 +256,42 @@ func (s *Store) getOrStartEntry(k key, keepIfMissing, linearizable bool) (e *ent
 		}
 		return e, e.isLoaded()
 	}
-	if s.running == nil || len(s.entries) >= s.cfg.MaxEntries || len(k.name)+len(k.dc)+len(k.token) > maxKeyBytes {
+	full := len(s.entries)-s.pinned >= s.cfg.MaxEntries
+	if s.running == nil || full || len(k.name)+len(k.dc)+len(k.token) > maxKeyBytes {
 		return nil, false
 	}
-	ctx, cancel := context.WithCancel(s.running)
-	e = &entry{loaded: make(chan struct{}), stop: cancel, linearizable: linearizable}
+	e = &entry{linearizable: linearizable}
 	e.keepIfMissing.Store(keepIfMissing)
+	s.startEntryLocked(k, e)
+	return e, false
+}
+
+// startEntryLocked adds a new entry and starts its first load. The caller holds mu.
+func (s *Store) startEntryLocked(k key, e *entry) {
+	ctx, cancel := context.WithCancel(s.running)
+	e.loaded, e.stop = make(chan struct{}), cancel
 	s.entries[k] = e
 	s.wg.Go(func() {
 		defer s.removeEntry(k, e)
 		s.loadAndWatchEntry(ctx, k, e)
 	})
-	return e, false
+}
+
+// loadEntry does the first read of an entry. For a pinned one, it neither times out nor takes one of the MaxLoads: a
+// proxy's upstreams in an unreachable datacenter would keep them all busy.
+func (s *Store) loadEntry(ctx context.Context, k key, e *entry) (reply, error) {
+	if e.pins.Load() > 0 {
+		return s.fetchReply(ctx, k, 0, !k.requiresLeader(), nil)
+	}
+	ctx, cancel := context.WithTimeout(ctx, s.cfg.LoadTimeout)
+	defer cancel()
+	return s.fetchWithConcurrencyLimit(ctx, k, !k.requiresLeader())
 }
 
 // loadAndWatchEntry loads an entry and keeps it up to date until ctx is canceled.
 func (s *Store) loadAndWatchEntry(ctx context.Context, k key, e *entry) {
 	ctx = client.TrackCluster(ctx)
-	loading, cancel := context.WithTimeout(ctx, s.cfg.LoadTimeout)
-	got, err := s.fetchWithConcurrencyLimit(loading, k, !k.requiresLeader())
-	cancel()
+	got, err := s.loadEntry(ctx, k, e)
 	e.err = err
 	keep := err == nil && s.storeVersion(e, got, false)
 	// If the object does not exist or the load failed, waiting reads get this result, and the next
@@ -309,6 +325,10 @@ func (s *Store) storeVersion(e *entry, got reply, linearizable bool) bool {
 	if e.isClosed() {
 		return false
 	}
+	if e.pins.Load() > 0 {
+		e.bytes = size
+		return true
+	}
 	s.bytes += size - e.bytes
 	e.bytes = size
 	return s.bytes <= s.cfg.MaxBytes
@@ -321,7 +341,7 @@ func (s *Store) watchEntry(ctx context.Context, k key, e *entry) {
 		u, err := s.fetchNextVersion(ctx, k, e, index)
 		return u, u.index, err
 	}
-	for u, err := range client.Watch(ctx, e.current.Load().index, backoff.New(time.Second, 30*time.Second), fetch) {
+	for u, err := range client.Watch(ctx, e.current.Load().index, newEntryBackoff(e), fetch) {
 		switch {
 		case failure.Is(err, failure.PermissionDenied):
 			return
@@ -386,10 +406,16 @@ func (s *Store) removeEntry(k key, e *entry) {
 
 // removeEntryLocked deletes and closes e. The caller holds mu.
 func (s *Store) removeEntryLocked(k key, e *entry) {
+	pinned := e.pins.Load() > 0
 	if s.entries[k] == e {
 		delete(s.entries, k)
+		if pinned {
+			s.pinned--
+		}
 	}
-	s.bytes -= e.bytes
+	if !pinned {
+		s.bytes -= e.bytes
+	}
 	e.bytes = 0
 	e.close()
 }
@@ -417,7 +443,7 @@ func (s *Store) evictIdle() {
 		if v := e.current.Load(); v != nil && !v.exists {
 			limit = 1
 		}
-		if e.idle >= limit {
+		if e.idle >= limit && e.pins.Load() == 0 {
 			s.removeEntryLocked(k, e)
 		}
 	}

@@ -14,6 +14,7 @@ import (
 	"github.com/ctl-sh/ctl/internal/api"
 	"github.com/ctl-sh/ctl/internal/api/client"
 	"github.com/ctl-sh/ctl/internal/httpapi"
+	"github.com/ctl-sh/ctl/internal/httpapi/inprocess"
 	"github.com/ctl-sh/ctl/internal/server/endpoint/catalogapi"
 	"github.com/ctl-sh/ctl/internal/state/catalog"
 	"github.com/ctl-sh/ctl/internal/state/intention"
@@ -38,7 +39,8 @@ type Config struct {
 	DefaultWait, MaxWait time.Duration
 	// IdleAfter is the time after which an unused entry is evicted. Default 5m.
 	IdleAfter time.Duration
-	// MaxEntries is the maximum number of entries; further names are loaded at each use. Default 8192.
+	// MaxEntries is the maximum number of entries; further names are loaded at each use. Entries that proxies use count
+	// against neither this limit nor MaxBytes. Default 8192.
 	MaxEntries int
 	// MaxBytes is the maximum total size of the cached responses. Their parsed form may use several times as much
 	// memory. Default 64 MiB.
@@ -70,12 +72,16 @@ type Store struct {
 
 	mu      sync.RWMutex
 	entries map[key]*entry
-	bytes   int             // total size of the responses
+	pinned  int             // number of pinned entries
+	bytes   int             // total size of the responses of the other entries
 	running context.Context // for all cache entries, which outlive the lookups that create them
 	wg      sync.WaitGroup
 
 	results     map[key]*lastResult // of prepared queries; guarded by mu
 	resultBytes int                 // total size of results
+
+	sharedMu sync.Mutex // locked before mu
+	shared   map[any]*sharedWatch
 }
 
 // New returns an empty Store.
@@ -99,7 +105,14 @@ func New(c Config) *Store {
 	if c.Token == nil {
 		c.Token = func() string { return "" }
 	}
-	return &Store{cfg: c, loads: make(chan struct{}, c.MaxLoads), entries: map[key]*entry{}, results: map[key]*lastResult{}, owners: newOwnerIndex()}
+	return &Store{
+		cfg:     c,
+		loads:   make(chan struct{}, c.MaxLoads),
+		entries: map[key]*entry{},
+		results: map[key]*lastResult{},
+		shared:  map[any]*sharedWatch{},
+		owners:  newOwnerIndex(),
+	}
 }
 
 // Run keeps the entries up to date until ctx is canceled; then it deletes them.
@@ -287,7 +300,10 @@ type reply struct {
 func (s *Store) fetchReply(ctx context.Context, k key, waitIndex uint64, allowStale bool, old *content) (reply, error) {
 	path, o := k.pathAndOptions()
 	o.Stale, o.Index, o.Wait = allowStale, waitIndex, s.cfg.Wait
-	resp, err := s.cfg.API.Get(ctx, path, o, nil)
+	resp, _, err := inprocess.WithShallowStack(func(ctx context.Context, _ uint64) (client.Response, uint64, error) {
+		resp, err := s.cfg.API.Get(ctx, path, o, nil)
+		return resp, resp.Index, err
+	})(ctx, waitIndex)
 	if err != nil {
 		if failure.Is(err, failure.NotFound) && k.kind != kindRaw {
 			return reply{content: &content{}}, nil

@@ -4,12 +4,10 @@ package sidecar
 
 import (
 	"context"
-	"log/slog"
 	"sync"
 	"time"
 
 	"github.com/ctl-sh/ctl/internal/agent/local"
-	"github.com/ctl-sh/ctl/internal/api/client"
 	"github.com/ctl-sh/ctl/internal/mesh/proxy"
 	"github.com/ctl-sh/ctl/internal/mesh/proxycfg"
 	"github.com/ctl-sh/ctl/internal/util/watchable"
@@ -22,15 +20,15 @@ import (
 type Runner struct {
 	enabled bool
 	proxies *watchable.Value[map[string]local.RegisteredProxy]
-	api     *client.Client
-	log     *slog.Logger
+	config  proxycfg.Config
 	// drainTimeout is the time that a stopped proxy drains its connections.
 	drainTimeout time.Duration
 }
 
-// NewRunner returns a Runner for the proxies of a local.State. If it is not enabled, it runs none.
-func NewRunner(enabled bool, proxies *watchable.Value[map[string]local.RegisteredProxy], api *client.Client, log *slog.Logger) *Runner {
-	return &Runner{enabled: enabled, proxies: proxies, api: api, log: log, drainTimeout: proxy.DefaultDrainTimeout}
+// NewRunner returns a Runner for the proxies of a local.State. If it is not enabled, it runs none. c holds the
+// settings that are the same for all proxies, and must have a Logger.
+func NewRunner(enabled bool, proxies *watchable.Value[map[string]local.RegisteredProxy], c proxycfg.Config) *Runner {
+	return &Runner{enabled: enabled, proxies: proxies, config: c, drainTimeout: proxy.DefaultDrainTimeout}
 }
 
 type runningProxy struct {
@@ -50,7 +48,6 @@ func (k *Runner) Run(ctx context.Context, ready func()) error {
 	defer all.Wait()
 	ctx, stop := context.WithCancel(ctx)
 	defer stop()
-	var cache proxycfg.Cache
 	current := map[string]*runningProxy{}
 	for {
 		registered, changed := k.proxies.Watch()
@@ -70,7 +67,7 @@ func (k *Runner) Run(ctx context.Context, ready func()) error {
 			childCtx, stop := context.WithCancel(ctx)
 			r := &runningProxy{registered: p, stop: stop, closed: make(chan struct{})}
 			current[id] = r
-			all.Go(func() { k.runProxy(childCtx, id, p.Token, &cache, func() { close(r.closed) }) })
+			all.Go(func() { k.runProxy(childCtx, id, p.Token, func() { close(r.closed) }) })
 		}
 		select {
 		case <-changed:
@@ -81,9 +78,11 @@ func (k *Runner) Run(ctx context.Context, ready func()) error {
 }
 
 // runProxy runs a proxy until ctx is canceled. It calls onClosed when the ports are closed.
-func (k *Runner) runProxy(ctx context.Context, id, token string, cache *proxycfg.Cache, onClosed func()) {
-	log := k.log.With("proxy", id)
-	w := proxycfg.New(proxycfg.Config{API: k.api, Token: token, ID: id, L4Only: true, Cache: cache, Logger: log})
+func (k *Runner) runProxy(ctx context.Context, id, token string, onClosed func()) {
+	log := k.config.Logger.With("proxy", id)
+	c := k.config
+	c.ID, c.Token, c.L4Only, c.Logger = id, token, true, log
+	w := proxycfg.New(c)
 	var watching sync.WaitGroup
 	watching.Go(func() { _ = w.Run(ctx) }) // never fails
 	defer watching.Wait()

@@ -17,6 +17,7 @@ import (
 	"github.com/ctl-sh/ctl/internal/agent/local"
 	"github.com/ctl-sh/ctl/internal/api"
 	"github.com/ctl-sh/ctl/internal/api/client"
+	"github.com/ctl-sh/ctl/internal/mesh/proxycfg"
 	"github.com/ctl-sh/ctl/internal/pki/certgen"
 	"github.com/ctl-sh/ctl/internal/util/watchable"
 )
@@ -122,7 +123,7 @@ func TestNewTokenDoesNotWaitForConnections(t *testing.T) {
 	}
 	register("old")
 	lines := &logWatcher{listening: make(chan struct{})}
-	k := NewRunner(true, &proxies, client.New(a), slog.New(slog.NewTextHandler(lines, nil)))
+	k := NewRunner(true, &proxies, proxycfg.Config{API: client.New(a), Logger: slog.New(slog.NewTextHandler(lines, nil))})
 	k.drainTimeout = time.Hour
 	ctx, stop := context.WithCancel(t.Context())
 	var running sync.WaitGroup

@@ -27,7 +27,9 @@ func BenchmarkChange(b *testing.B) {
 			}
 			f.set(registrationPath, registration(named...))
 			before := memoryInUse()
-			client, cache := client.New(f), &proxycfg.Cache{}
+			client := client.New(f)
+			cache, stop := startCache(client)
+			defer stop()
 			all := make([]*runningWatcher, c.proxies)
 			for i := range all {
 				all[i] = startWatcher(b, proxycfg.Config{API: client, ID: "web-proxy", Token: strconv.Itoa(i % c.tokens), Cache: cache})

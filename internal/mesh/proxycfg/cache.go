@@ -2,31 +2,40 @@ package proxycfg
 
 import (
 	"context"
+	"iter"
 	"reflect"
-	"sync"
-	"sync/atomic"
+	"slices"
 	"time"
 
 	"github.com/ctl-sh/ctl/internal/api/client"
 	"github.com/ctl-sh/ctl/internal/httpapi/inprocess"
+	"github.com/ctl-sh/ctl/internal/state/catalog"
 	"github.com/ctl-sh/ctl/internal/util/backoff"
 	"github.com/ctl-sh/ctl/internal/util/failure"
 )
 
-// Cache shares API objects among Watchers: if many proxies with the same token have the same upstream, a single
-// blocking query watches its instances. The zero Cache is ready to use.
-type Cache struct {
-	mu      sync.Mutex
-	watches map[objectKey]*sharedWatch
+// Cache is the cache of the agent in which a Watcher runs. Package agent/cache implements it.
+type Cache interface {
+	// ShareWatch runs watch once for all callers with equal keys, until the last one calls stop. It returns the latest
+	// published value, or nil, and passes each later one to onChange, which must not block or use the Cache.
+	ShareWatch(key any, watch WatchFunc, onChange func(any)) (latest any, stop func())
+	// WatchInstances yields the instances that q selects, and again after changes, until ctx is done. They may be stale
+	// and must not be modified. It yields an error if they cannot be loaded, and retries.
+	WatchInstances(ctx context.Context, q InstanceQuery) iter.Seq2[[]catalog.Health, error]
 }
 
-// sharedWatch keeps an object up to date while Watchers use it.
-type sharedWatch struct {
-	latest atomic.Pointer[result]
-	stop   context.CancelFunc
-	done   chan struct{}
-	// users is guarded by Cache.mu.
-	users map[*Watcher]struct{}
+// WatchFunc publishes the values of an object until ctx is done or the object cannot change anymore.
+type WatchFunc func(ctx context.Context, publish func(any))
+
+// InstanceQuery selects instances like a request to /v1/health/connect or, with NonMesh, /v1/health/service.
+type InstanceQuery struct {
+	Service string
+	NonMesh bool
+	// Datacenter is ignored if Peer is set.
+	Datacenter, Peer string
+	Filter           string
+	// Token returns the token to read with, which may change.
+	Token func() string
 }
 
 // result is the latest state of an object. It is immutable.
@@ -37,45 +46,27 @@ type result struct {
 	err error
 }
 
-// acquireWatch returns the watch on an object, starting it if necessary. From then on, w is notified of each change.
-func (c *Cache) acquireWatch(ctx context.Context, k objectKey, w *Watcher) *sharedWatch {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	f := c.watches[k]
-	if f == nil {
-		// Other watchers may use it for longer than this one.
-		ctx, stop := context.WithCancel(context.WithoutCancel(ctx))
-		f = &sharedWatch{stop: stop, done: make(chan struct{}), users: map[*Watcher]struct{}{}}
-		if c.watches == nil {
-			c.watches = map[objectKey]*sharedWatch{}
-		}
-		c.watches[k] = f
-		go func() { // releaseWatches waits for it to exit
-			defer close(f.done)
-			c.runWatch(ctx, k, f)
-		}()
+// startWatch starts to watch an object. Until the object is stopped, w is notified of each change.
+func (w *Watcher) startWatch(ctx context.Context, k objectKey) *object {
+	o := &object{}
+	onChange := func(r any) {
+		o.latest.Store(r.(*result))
+		w.enqueueChange(o)
 	}
-	f.users[w] = struct{}{}
-	return f
-}
-
-// releaseWatches releases w's watches. It stops those with no other user and waits for them to exit.
-func (c *Cache) releaseWatches(w *Watcher, unused map[objectKey]*object) {
-	c.mu.Lock()
-	var stopped []*sharedWatch
-	for k, o := range unused {
-		f := o.sharedWatch
-		delete(f.users, w)
-		if len(f.users) == 0 {
-			delete(c.watches, k)
-			f.stop()
-			stopped = append(stopped, f)
-		}
+	cache, resolveToken := w.c.Cache, w.c.ResolveToken // a shared watch may outlive w
+	watch := func(ctx context.Context, publish func(any)) {
+		k.publishChanges(k.watch(ctx, cache, resolveToken), publish)
 	}
-	c.mu.Unlock()
-	for _, f := range stopped {
-		<-f.done
+	if cache == nil {
+		ctx, o.stop = context.WithCancel(ctx)
+		w.unshared.Go(func() { watch(ctx, onChange) })
+		return o
 	}
+	var latest any
+	if latest, o.stop = cache.ShareWatch(k, watch, onChange); latest != nil {
+		o.latest.CompareAndSwap(nil, latest.(*result))
+	}
+	return o
 }
 
 // Query timing. maxBackoff also bounds how long a proxy takes to notice that an unreachable agent or server is back.
@@ -96,8 +87,25 @@ type constantBackoff time.Duration
 func (a constantBackoff) Next() time.Duration { return time.Duration(a) }
 func (constantBackoff) Reset()                {}
 
-// runWatch watches an object until ctx is done.
-func (c *Cache) runWatch(ctx context.Context, k objectKey, f *sharedWatch) {
+// watch yields the result of each read of the object until ctx is done. cache may be nil.
+func (k *objectKey) watch(ctx context.Context, cache Cache, resolveToken func(string) string) iter.Seq2[any, error] {
+	if k.kind == kindInstances && cache != nil {
+		q := InstanceQuery{
+			Service:    k.name,
+			NonMesh:    k.nonMesh,
+			Datacenter: k.datacenter,
+			Peer:       k.peer,
+			Filter:     k.filter,
+			Token:      func() string { return resolveToken(k.token) },
+		}
+		return func(yield func(any, error) bool) {
+			for rows, err := range cache.WatchInstances(ctx, q) {
+				if !yield(k.toEndpoints(rows), err) {
+					return
+				}
+			}
+		}
+	}
 	var retry client.Backoff = backoff.New(minBackoff, maxBackoff)
 	switch k.kind {
 	case kindRegistration: // served by the local agent
@@ -108,8 +116,13 @@ func (c *Cache) runWatch(ctx context.Context, k objectKey, f *sharedWatch) {
 		retry = constantBackoff(serversPollInterval)
 	default:
 	}
-	for value, err := range client.Watch(ctx, 0, retry, inprocess.WithShallowStack(k.newFetchFunc())) {
-		old := f.latest.Load()
+	return client.Watch(ctx, 0, retry, inprocess.WithShallowStack(k.newFetchFunc()))
+}
+
+// publishChanges publishes a *result for each read that differs from the one before. A failed read keeps the value.
+func (k *objectKey) publishChanges(reads iter.Seq2[any, error], publish func(any)) {
+	var old *result
+	for value, err := range reads {
 		next := &result{err: err}
 		if err == nil {
 			next.value = value
@@ -119,19 +132,11 @@ func (c *Cache) runWatch(ctx context.Context, k objectKey, f *sharedWatch) {
 				continue
 			}
 		}
-		f.latest.Store(next)
-		c.notifyWatchers(f)
+		old = next
+		publish(next)
 		if k.kind == kindAgent && (err == nil || failure.Is(err, failure.PermissionDenied)) {
 			return // a node's name never changes
 		}
-	}
-}
-
-func (c *Cache) notifyWatchers(f *sharedWatch) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	for w := range f.users {
-		w.enqueueChange(f)
 	}
 }
 
@@ -145,6 +150,10 @@ func valuesEqual(old, value any) bool {
 	if a, ok := old.(*Peers); ok {
 		b, ok := value.(*Peers)
 		return ok && a.text == b.text
+	}
+	if a, ok := old.(*Endpoints); ok {
+		b, ok := value.(*Endpoints)
+		return ok && a.Datacenter == b.Datacenter && slices.Equal(a.Instances, b.Instances)
 	}
 	return reflect.DeepEqual(old, value)
 }

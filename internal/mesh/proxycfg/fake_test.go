@@ -23,6 +23,7 @@ import (
 
 	"go.uber.org/goleak"
 
+	"github.com/ctl-sh/ctl/internal/agent/cache"
 	"github.com/ctl-sh/ctl/internal/api/client"
 	"github.com/ctl-sh/ctl/internal/mesh/proxycfg"
 	"github.com/ctl-sh/ctl/internal/util/failure"
@@ -286,6 +287,17 @@ func startWatcher(t testing.TB, c proxycfg.Config) *runningWatcher {
 	})
 	r.stop = func() { cancel(); done.Wait() }
 	return r
+}
+
+// startCache runs an agent's cache until stop is called.
+func startCache(api *client.Client) (s *cache.Store, stop func()) {
+	s = cache.New(cache.Config{API: api, Datacenter: "dc1"})
+	ctx, cancel := context.WithCancel(context.Background())
+	var done sync.WaitGroup
+	ready := make(chan struct{})
+	done.Go(func() { _ = s.Run(ctx, func() { close(ready) }) }) // never fails
+	<-ready
+	return s, func() { cancel(); done.Wait() }
 }
 
 // withWatcher runs test in a synctest bubble, with a Watcher for web's proxy that reads from f.

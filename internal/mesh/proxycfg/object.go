@@ -15,6 +15,7 @@ import (
 	"github.com/ctl-sh/ctl/internal/api"
 	"github.com/ctl-sh/ctl/internal/api/client"
 	"github.com/ctl-sh/ctl/internal/api/entry"
+	"github.com/ctl-sh/ctl/internal/state/catalog"
 	"github.com/ctl-sh/ctl/internal/state/discochain"
 	"github.com/ctl-sh/ctl/internal/state/intention"
 	"github.com/ctl-sh/ctl/internal/util/failure"
@@ -245,14 +246,14 @@ func (k *objectKey) decodeResponse(body []byte) (any, error) {
 	case kindInstances, kindMeshGateways:
 		var rows []serviceEntry
 		_, err := decodeJSON(body, &rows)
-		return k.toEndpoints(rows), err
+		return k.toEndpoints(toHealthRows(rows)), err
 	default: // queries
 		var resp struct {
 			Nodes      []serviceEntry
 			Datacenter string
 		}
 		_, err := decodeJSON(body, &resp)
-		e := k.toEndpoints(resp.Nodes)
+		e := k.toEndpoints(toHealthRows(resp.Nodes))
 		e.Datacenter = resp.Datacenter
 		return e, err
 	}
@@ -335,24 +336,33 @@ func decodeLeaf(body []byte) (*Leaf, error) {
 
 // serviceEntry is an instance in an API response, reduced to the fields that proxies need.
 type serviceEntry struct {
-	Node struct {
-		Node, Address   string
-		TaggedAddresses map[string]string
-	}
+	Node    catalog.Node
 	Service struct {
-		ID, Service, Kind, Address string
-		TaggedAddresses            map[string]api.Address
-		Port                       int
-		Weights                    api.Weights
-		Proxy                      struct{ DestinationServiceName string }
-		Connect                    api.ConnectNative
+		catalog.Service
+		Proxy   struct{ DestinationServiceName string }
+		Connect api.ConnectNative
 	}
 	Checks []struct{ CheckID, Status string }
 }
 
+// toHealthRows converts the instances of a response to the form in which a Cache provides them.
+func toHealthRows(entries []serviceEntry) []catalog.Health {
+	rows := make([]catalog.Health, len(entries))
+	for i := range entries {
+		e := &entries[i]
+		s := &e.Service.Service
+		s.Destination, s.ConnectNative = e.Service.Proxy.DestinationServiceName, e.Service.Connect.Native
+		rows[i].Node, rows[i].Service = &e.Node, s
+		for _, c := range e.Checks {
+			rows[i].Checks = append(rows[i].Checks, &catalog.Check{CheckID: c.CheckID, Status: c.Status})
+		}
+	}
+	return rows
+}
+
 // setGatewayAddress sets e to the gateway's LAN address, or to its WAN address for other datacenters. Source: the
 // public documentation of mesh gateways.
-func (r *serviceEntry) setGatewayAddress(e *Endpoint, wan bool) {
+func setGatewayAddress(e *Endpoint, r *catalog.Health, wan bool) {
 	tag := "lan"
 	if wan {
 		tag = "wan"
@@ -364,11 +374,11 @@ func (r *serviceEntry) setGatewayAddress(e *Endpoint, wan bool) {
 	e.Address = cmp.Or(r.Service.Address, r.Node.TaggedAddresses[tag], r.Node.Address)
 }
 
-func (k *objectKey) toEndpoints(rows []serviceEntry) *Endpoints {
+func (k *objectKey) toEndpoints(rows []catalog.Health) *Endpoints {
 	e := &Endpoints{Instances: make([]Endpoint, 0, len(rows))}
 	for i := range rows {
 		r := &rows[i]
-		if k.nonMesh && (r.Service.Kind != "" || r.Service.Connect.Native) {
+		if k.nonMesh && (r.Service.Kind != "" || r.Service.ConnectNative) {
 			continue
 		}
 		health, lost := api.Passing, false // the worst status, ignoring serfHealth
@@ -393,7 +403,7 @@ func (k *objectKey) toEndpoints(rows []serviceEntry) *Endpoints {
 		switch r.Service.Kind {
 		case "": // a mesh-native service
 		case api.KindConnectProxy:
-			one.Service = r.Service.Proxy.DestinationServiceName
+			one.Service = r.Service.Destination
 		default: // a gateway has the certificates of the services behind it
 			one.Service, one.Gateway = k.name, true
 		}
@@ -406,7 +416,7 @@ func (k *objectKey) toEndpoints(rows []serviceEntry) *Endpoints {
 			one.Gateway = true
 		}
 		if k.kind == kindMeshGateways {
-			r.setGatewayAddress(&one, k.datacenter != "")
+			setGatewayAddress(&one, r, k.datacenter != "")
 		}
 		if health == api.Warning {
 			one.Weight = r.Service.Weights.Warning

@@ -31,33 +31,33 @@ func (b *builtUpstream) keepWatchesIfUnchanged(w *Watcher) bool {
 }
 
 // enqueueChange records a changed object for the next update. nil means that anything may have changed.
-func (w *Watcher) enqueueChange(f *sharedWatch) {
+func (w *Watcher) enqueueChange(o *object) {
 	w.mu.Lock()
-	w.changes = append(w.changes, f)
+	w.changes = append(w.changes, o)
 	w.mu.Unlock()
 	w.wake()
 }
 
 // tryRebuildChangedUpstreams rebuilds the upstreams that depend on the changed objects, in a snapshot that is otherwise
 // still valid. It returns false if the changes can have other effects.
-func (w *Watcher) tryRebuildChangedUpstreams(ctx context.Context, changes []*sharedWatch) bool {
+func (w *Watcher) tryRebuildChangedUpstreams(ctx context.Context, changes []*object) bool {
 	state := w.State.Get()
 	old := state.Snapshot
 	if old == nil || old.Gateway != nil || len(changes) == 0 || len(w.order) == 0 {
 		return false
 	}
 	if w.dependents == nil {
-		w.dependents = map[*sharedWatch][]int{}
+		w.dependents = map[*object][]int{}
 		for i, b := range w.order {
 			w.registerAsDependent(i, b)
 		}
 	}
 	var indexes []int
-	for _, f := range changes {
-		if w.dependents[f] == nil {
+	for _, o := range changes {
+		if w.dependents[o] == nil {
 			return false
 		}
-		indexes = append(indexes, w.dependents[f]...)
+		indexes = append(indexes, w.dependents[o]...)
 	}
 	s := *old
 	s.Upstreams = slices.Clone(old.Upstreams)
@@ -92,8 +92,8 @@ func (w *Watcher) dropStaleUpstreamOrder(s *Snapshot) {
 // registerAsDependent records which objects the upstream at a snapshot index depends on.
 func (w *Watcher) registerAsDependent(upstreamPosition int, b *builtUpstream) {
 	for _, u := range b.deps {
-		if indexes := w.dependents[u.sharedWatch]; len(indexes) == 0 || indexes[len(indexes)-1] != upstreamPosition {
-			w.dependents[u.sharedWatch] = append(indexes, upstreamPosition)
+		if indexes := w.dependents[u.object]; len(indexes) == 0 || indexes[len(indexes)-1] != upstreamPosition {
+			w.dependents[u.object] = append(indexes, upstreamPosition)
 		}
 	}
 }

@@ -2,8 +2,9 @@
 // service's intentions, and each upstream's discovery chain and instances.
 //
 // It reads the HTTP API with the proxy's token, so it works the same inside an agent and in a separate process. Each
-// object is watched by one blocking query, shared by Watchers with the same Cache and token. Both the built-in proxy
-// (package proxy) and the Envoy and gRPC configuration (package xds) use its snapshots.
+// object is watched by one blocking query. Inside an agent, Watchers with the same token share these through the
+// agent's [Cache], which also provides the instances. Both the built-in proxy (package proxy) and the Envoy and gRPC
+// configuration (package xds) use its snapshots.
 //
 // Invariants: a snapshot is complete and immutable; unchanged fields are shared with the previous snapshot and can be
 // compared by pointer. While the agent or servers are unreachable, the last snapshot remains in effect. Only objects

@@ -7,6 +7,7 @@ import (
 	"log/slog"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/ctl-sh/ctl/internal/api"
@@ -37,9 +38,12 @@ type Config struct {
 	UpstreamDatacenter string
 	// L4Only omits all L7 configuration, for a proxy that does not parse HTTP: chains have no routers or splitters.
 	L4Only bool
-	// Cache shares queries with other Watchers that have the same API and token. If it is nil, the Watcher shares none.
-	Cache  *Cache
-	Logger *slog.Logger
+	// Cache provides instances, and shares all other objects among Watchers with the same API and token. It is nil
+	// outside an agent, where the Watcher reads everything from API.
+	Cache Cache
+	// ResolveToken, if not nil, returns the token that API currently sends in place of a given one. Cache needs it.
+	ResolveToken func(string) string
+	Logger       *slog.Logger
 }
 
 // State is the newest result of a Watcher.
@@ -79,13 +83,15 @@ type Watcher struct {
 	requested   []string
 	isRequested map[string]bool
 	// changes lists the objects that have changed since the last update; nil stands for any other change.
-	changes []*sharedWatch
+	changes []*object
 
 	// The other fields are only used by Run.
 
 	// staticRegistration holds Config.Registration.
 	staticRegistration *registrationResponse
 	objects            map[objectKey]*object
+	// unshared holds the goroutines that watch objects if there is no Cache.
+	unshared sync.WaitGroup
 	// round counts the updates, and pending the objects of the current one that have no value and no error.
 	round   uint64
 	pending int
@@ -94,24 +100,25 @@ type Watcher struct {
 	base            upstreamInputs
 	// building is the upstream that is being created, or nil.
 	building *builtUpstream
-	// order lists the snapshot's upstreams in order, and dependents maps each watch to the indexes of the upstreams
+	// order lists the snapshot's upstreams in order, and dependents maps each object to the indexes of the upstreams
 	// that depend on it. Both are nil while unknown.
 	order      []*builtUpstream
-	dependents map[*sharedWatch][]int
+	dependents map[*object][]int
 	// completeSince is when everything essential became known, and missingSince when the proxy was found unregistered.
 	completeSince, missingSince time.Time
 }
 
 // object is an API object that a Watcher watches.
 type object struct {
-	*sharedWatch
-	round uint64 // of the last update that has read it
+	latest atomic.Pointer[result] // nil until the first read has finished
+	stop   func()
+	round  uint64 // of the last update that has read it
 }
 
 // New returns a Watcher without a snapshot.
 func New(c Config) *Watcher {
-	if c.Cache == nil {
-		c.Cache = &Cache{}
+	if c.ResolveToken == nil {
+		c.ResolveToken = func(token string) string { return token }
 	}
 	if c.Logger == nil {
 		c.Logger = slog.New(slog.DiscardHandler)
@@ -122,13 +129,16 @@ func New(c Config) *Watcher {
 // Run watches the configuration until ctx is done. It keeps running after errors, which it reports in State.
 func (w *Watcher) Run(ctx context.Context) error {
 	defer func() {
-		w.c.Cache.releaseWatches(w, w.objects)
+		for _, o := range w.objects {
+			o.stop()
+		}
 		clear(w.objects)
+		w.unshared.Wait()
 	}()
 	due := time.NewTimer(0)
 	defer due.Stop()
 	for {
-		var changes []*sharedWatch
+		var changes []*object
 		select {
 		case <-w.changed:
 			w.mu.Lock()
@@ -179,15 +189,11 @@ func (w *Watcher) recomputeAndPublish(ctx context.Context) time.Duration {
 	w.round, w.pending = w.round+1, 0
 	old := w.State.Get()
 	next, due := w.computeState(ctx, old.Snapshot)
-	unused := map[objectKey]*object{}
 	for k, o := range w.objects {
 		if o.round < w.round {
-			unused[k] = o
+			o.stop()
 			delete(w.objects, k)
 		}
-	}
-	if len(unused) > 0 {
-		w.c.Cache.releaseWatches(w, unused)
 	}
 	if next.Snapshot != old.Snapshot || !sameError(next.Err, old.Err) {
 		w.logErrorTransition(old, next)
@@ -214,7 +220,7 @@ func watchAndGetLatest[T any](ctx context.Context, w *Watcher, k objectKey) (val
 	k.api, k.token = w.c.API, cmp.Or(k.token, w.c.Token)
 	o := w.objects[k]
 	if o == nil {
-		o = &object{sharedWatch: w.c.Cache.acquireWatch(ctx, k, w)}
+		o = w.startWatch(ctx, k)
 		w.objects[k] = o
 	}
 	o.round = w.round

@@ -12,6 +12,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
+	agentcache "github.com/ctl-sh/ctl/internal/agent/cache"
 	"github.com/ctl-sh/ctl/internal/api/client"
 	"github.com/ctl-sh/ctl/internal/mesh/proxycfg"
 	"github.com/ctl-sh/ctl/internal/util/failure"
@@ -244,21 +245,29 @@ func TestDeregistration(t *testing.T) {
 func TestWatchersShareQueries(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newPopulatedFake(t)
-		client, cache := client.New(f), &proxycfg.Cache{}
+		client := client.New(f)
+		cache, stop := startCache(client)
+		defer stop()
 		var all []*runningWatcher
 		for range 3 {
 			all = append(all, startWatcher(t, proxycfg.Config{API: client, ID: "web-proxy", Cache: cache}))
 		}
 		other := startWatcher(t, proxycfg.Config{API: client, ID: "web-proxy", Cache: cache, Token: "other"})
 		defer other.stop()
-		queries := func() int {
+		queries := func(path string) int {
 			synctest.Wait()
 			f.mu.Lock()
 			defer f.mu.Unlock()
-			return f.reading[apiPath]
+			return f.reading[path]
 		}
-		if n := queries(); n != 2 {
-			t.Errorf("got %d queries for the instances of a service, want one for each of two tokens", n)
+		synctest.Wait()
+		if _, err := cache.Connect(t.Context(), "", "api", agentcache.Options{}); err != nil {
+			t.Errorf("DNS does not find the instances that proxies watch: %v", err)
+		}
+		for _, path := range []string{apiPath, apiChainPath} {
+			if n := queries(path); n != 2 {
+				t.Errorf("got %d queries for %s, want one for each of two tokens", n, path)
+			}
 		}
 		all[0].stop()
 		f.set(apiPath, sidecars("api", "10.0.0.9"))
@@ -269,8 +278,47 @@ func TestWatchersShareQueries(t *testing.T) {
 		}
 		all[1].stop()
 		all[2].stop()
-		if n := queries(); n != 1 {
-			t.Errorf("got %d queries after all watchers with a token have stopped, want 1", n)
+		time.Sleep(10 * time.Minute)
+		for _, path := range []string{apiPath, apiChainPath} {
+			if n := queries(path); n != 1 {
+				t.Errorf("got %d queries for %s after all watchers with a token have stopped, want 1", n, path)
+			}
+		}
+	})
+}
+
+// TestCacheProvidesTheSameInstances compares a Watcher in an agent with one that reads the API.
+func TestCacheProvidesTheSameInstances(t *testing.T) {
+	withWatcher(t, func(t *testing.T, f *fakeAgent, outside *runningWatcher) {
+		const subset = "Node.Address != `10.0.0.1`"
+		f.set(apiPath, sidecars("api", "10.0.0.1", "10.0.0.2"))
+		f.set(apiPath+" filter="+subset, sidecars("api", "10.0.0.2"))
+		f.set(apiPath+" dc=dc2", sidecars("api", "10.2.0.1"))
+		f.set(apiPath+" peer=east", sidecars("api", "10.3.0.1"))
+		f.set(apiChainPath, chain("api", "api/"+subset, "api@dc2"))
+		f.set(registrationPath, registration(apiUpstream, `{"DestinationName":"api","DestinationPeer":"east"}`))
+		api := client.New(f)
+		cache, stop := startCache(api)
+		defer stop()
+		inside := startWatcher(t, proxycfg.Config{API: api, ID: "web-proxy", Cache: cache})
+		defer inside.stop()
+		for i, targets := range []int{3, 1} {
+			got, want := inside.snapshot().Upstreams[i].Endpoints, outside.snapshot().Upstreams[i].Endpoints
+			if d := cmp.Diff(got, want); d != "" || len(got) != targets {
+				t.Errorf("upstream %d: got %d targets, want %d; got -, want +:\n%s", i, len(got), targets, d)
+			}
+		}
+		outside.stop()
+		old := inside.snapshot()
+		if i := slices.IndexFunc(f.blockedPaths(), func(p string) bool { return strings.Contains(p, "filter") }); i >= 0 {
+			t.Errorf("got the query %s, want the subset to be filtered locally", f.blockedPaths()[i])
+		}
+
+		f.setUnreachable(errors.New("no servers"))
+		cache.InvalidateTokens(func(string) bool { return true })
+		time.Sleep(30 * time.Minute)
+		if s := inside.snapshot(); s != old {
+			t.Errorf("without servers and cache entries: got %+v, want the last snapshot", s)
 		}
 	})
 }

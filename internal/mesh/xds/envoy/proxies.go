@@ -23,6 +23,8 @@ import (
 type Source struct {
 	// API sends requests to the agent.
 	API *client.Client
+	// Cache is the agent's cache.
+	Cache proxycfg.Cache
 	// Node is the name of the agent's node.
 	Node string
 	// GatewayToken is passed on as proxycfg.Config.GatewayToken.
@@ -30,8 +32,6 @@ type Source struct {
 	// UpdateLimiter limits how often resources are generated, across all proxies. nil means no limit.
 	UpdateLimiter *rate.Limiter
 	Logger        *slog.Logger
-
-	cache proxycfg.Cache
 }
 
 // tokenCheckInterval is the time after which a proxy whose token has been deleted is disconnected.
@@ -45,7 +45,7 @@ func (p *Source) WatchResources(ctx context.Context, c *xds.Client, out *watchab
 		Token:        c.Token,
 		GatewayToken: p.GatewayToken,
 		ID:           c.Node.ID,
-		Cache:        &p.cache,
+		Cache:        p.Cache,
 		Logger:       p.Logger,
 	}
 	if node := c.Node.CatalogNode; node != "" && !strings.EqualFold(node, p.Node) {

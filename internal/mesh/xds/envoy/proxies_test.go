@@ -24,6 +24,7 @@ import (
 	"go.uber.org/goleak"
 	"golang.org/x/time/rate"
 
+	"github.com/ctl-sh/ctl/internal/agent/cache"
 	"github.com/ctl-sh/ctl/internal/api/client"
 	"github.com/ctl-sh/ctl/internal/mesh/xds"
 	"github.com/ctl-sh/ctl/internal/util/failure"
@@ -249,7 +250,10 @@ func TestDeletedTokenOfANewStream(t *testing.T) {
 		defer cancel()
 		agent := newFakeAgent(t)
 		agent.bodies[registrationPath] = registration
-		p := &Source{API: client.New(agent), Logger: slog.New(slog.DiscardHandler)}
+		shared := cache.New(cache.Config{API: client.New(agent)})
+		go func() { _ = shared.Run(ctx, func() {}) }() // never fails
+		synctest.Wait()
+		p := &Source{API: client.New(agent), Cache: shared, Logger: slog.New(slog.DiscardHandler)}
 		open := func() (*watchable.Value[xds.Resources], chan error) {
 			var resources watchable.Value[xds.Resources]
 			done := make(chan error, 1)
