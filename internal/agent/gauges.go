@@ -16,7 +16,6 @@ import (
 	"github.com/ctl-sh/ctl/internal/state/configentry"
 	"github.com/ctl-sh/ctl/internal/state/kv"
 	"github.com/ctl-sh/ctl/internal/state/session"
-	"github.com/ctl-sh/ctl/internal/state/store"
 	"github.com/ctl-sh/ctl/internal/state/txn"
 	"github.com/ctl-sh/ctl/internal/util/logging"
 )
@@ -156,7 +155,7 @@ func (g *serverGauges) update() {
 		catalog.TableServices: g.instances,
 		kv.TableEntries:       g.keys,
 	} {
-		n, err := store.CountRows(tx, table)
+		n, err := tx.Len(table)
 		if err != nil {
 			g.log.Warn("failed to count table rows", "table", table, logging.KeyError, err)
 			continue

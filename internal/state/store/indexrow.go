@@ -55,16 +55,3 @@ func MaxIndex(tx *Txn, names ...string) Index {
 	}
 	return highest
 }
-
-// CountRows returns the number of rows in a table. It iterates over the table.
-func CountRows(tx *Txn, table string) (int, error) {
-	it, err := tx.Get(table, IndexID)
-	if err != nil {
-		return 0, fmt.Errorf("count %s: %w", table, err)
-	}
-	n := 0
-	for it.Next() != nil {
-		n++
-	}
-	return n, nil
-}

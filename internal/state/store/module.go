@@ -26,6 +26,8 @@ type (
 	IndexSchema = tables.Index
 	// Iterator iterates over rows; Next returns nil at the end.
 	Iterator = tables.Iterator
+	// Group stands for the rows with one key in a grouped index.
+	Group = tables.Group
 )
 
 // IndexID is the name of the unique index that every table has.

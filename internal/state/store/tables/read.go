@@ -45,15 +45,24 @@ func (tx *Txn) resolveLookup(table, indexName string, args []any) (indexLookup, 
 	return s, key, nil
 }
 
-// treeForReading returns the current tree of an index.
-func (tx *Txn) treeForReading(x *index) *tree {
+// treeForReading returns the current tree at a position.
+func (tx *Txn) treeForReading(at int) *tree {
 	if tx.writes {
-		if changed := tx.db.changed[x.tree]; changed != nil {
+		if changed := tx.db.changed[at]; changed != nil {
 			cur := changed.Clone()
 			return &cur
 		}
 	}
-	return tx.trees[x.tree]
+	return tx.trees[at]
+}
+
+// Len returns the number of rows in a table, in constant time.
+func (tx *Txn) Len(table string) (int, error) {
+	t := tx.db.tables[table]
+	if t == nil {
+		return 0, errNoTable(table)
+	}
+	return tx.treeForReading(t.id.tree).Len(), nil
 }
 
 // First returns the first row with the given key in an index, and nil if there is none. Without args it returns the
@@ -72,7 +81,7 @@ func (tx *Txn) First(table, index string, args ...any) (any, error) {
 		}
 		return row, nil
 	}
-	return firstRow(tx.treeForReading(s.index).Prefix(key)), nil
+	return firstRow(tx.treeForReading(s.tree).Prefix(key)), nil
 }
 
 // isUniqueKeyLookup reports whether at most one row matches.
@@ -94,13 +103,13 @@ func (tx *Txn) FirstWatch(table, index string, args ...any) (<-chan struct{}, an
 		return nil, nil, err
 	}
 	if s.isUniqueKeyLookup(args) {
-		row, watch, found := tx.treeForReading(s.index).GetWatch(key)
+		row, watch, found := tx.treeForReading(s.tree).GetWatch(key)
 		if !found {
 			watch = tx.db.watchKeyInsertion(s.index, key)
 		}
 		return watch, row, nil
 	}
-	root := tx.treeForReading(s.index)
+	root := tx.treeForReading(s.tree)
 	return watchPrefix(root, key), firstRow(root.Prefix(key)), nil
 }
 
@@ -111,7 +120,10 @@ func (tx *Txn) Get(table, index string, args ...any) (Iterator, error) {
 	if err != nil {
 		return nil, err
 	}
-	root := tx.treeForReading(s.index)
+	root := tx.treeForReading(s.tree)
+	if s.Grouped {
+		return &rowIterator{it: root.Prefix(key), tree: tx.treeForReading(s.versionTree())}, nil
+	}
 	return &rowIterator{it: root.Prefix(key), tree: root, prefix: key}, nil
 }
 
@@ -121,7 +133,7 @@ func (tx *Txn) LowerBound(table, index string, args ...any) (Iterator, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &rowIterator{it: tx.treeForReading(s.index).LowerBound(key)}, nil
+	return &rowIterator{it: tx.treeForReading(s.tree).LowerBound(key)}, nil
 }
 
 // LongestPrefix returns the row whose key in a unique index is the longest one with which the given key begins, and nil
@@ -131,7 +143,7 @@ func (tx *Txn) LongestPrefix(table, index string, args ...any) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	root := tx.treeForReading(s.index)
+	root := tx.treeForReading(s.tree)
 	for n := len(key); n >= 0; n-- {
 		if row, ok := root.Get(key[:n]); ok {
 			return row, nil

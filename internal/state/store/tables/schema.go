@@ -30,6 +30,10 @@ type Index struct {
 	AllowMissing bool
 	// Unique means that no two rows have the same key.
 	Unique bool
+	// Grouped means that the index contains one *Group for each key instead of the rows, so that listing the distinct
+	// keys does not depend on the number of rows. Each row has exactly one key. The channel of an iterator over groups
+	// is closed when any group is added or removed, but not when a count changes.
+	Grouped bool
 	// Indexer returns the keys. It is a SingleIndexer or a MultiIndexer, and also a PrefixIndexer if rows are searched
 	// by prefix.
 	Indexer Indexer
@@ -60,6 +64,7 @@ type table struct {
 	name    string
 	id      *index
 	indexes []*index
+	trees   int // number of trees of all indexes
 	// lookups contains each index by its name and, for prefix searches, by its name with prefixSuffix.
 	lookups map[string]indexLookup
 }
@@ -69,6 +74,9 @@ type index struct {
 	*Index
 	tree int
 }
+
+// versionTree returns the position of the second tree of a Grouped index; see versionKey.
+func (x *index) versionTree() int { return x.tree + 1 }
 
 type indexLookup struct {
 	*index
@@ -93,7 +101,10 @@ func (s indexLookup) keyFromArgs(args []any) ([]byte, error) {
 func newTable(t *Table, firstTree int) (*table, error) {
 	c := &table{name: t.Name, lookups: map[string]indexLookup{}}
 	for name, x := range t.Indexes {
-		idx := &index{Index: x, tree: firstTree + len(c.indexes)}
+		idx := &index{Index: x, tree: firstTree + c.trees}
+		if c.trees++; x.Grouped {
+			c.trees++
+		}
 		_, single := x.Indexer.(SingleIndexer)
 		_, multi := x.Indexer.(MultiIndexer)
 		switch {
@@ -103,6 +114,8 @@ func newTable(t *Table, firstTree int) (*table, error) {
 			return nil, fmt.Errorf("table %s: the indexer of index %s returns no keys", t.Name, name)
 		case name == IndexID && (!single || !x.Unique || x.AllowMissing):
 			return nil, fmt.Errorf("table %s: index %s must be unique, with one key for each row", t.Name, name)
+		case x.Grouped && (!single || x.Unique || x.AllowMissing):
+			return nil, fmt.Errorf("table %s: grouped index %s must have one key for each row, and not be unique", t.Name, name)
 		case name == IndexID:
 			c.id = idx
 		}
@@ -138,7 +151,7 @@ func (x *index) rowKeys(row any, id []byte) (keys [][]byte, err error) {
 		return nil, nil
 	}
 	for i, key := range keys {
-		if !x.Unique {
+		if !x.Unique && !x.Grouped {
 			keys[i] = append(slices.Clip(key), id...)
 		}
 		if n := len(keys[i]); n > MaxKeyBytes {

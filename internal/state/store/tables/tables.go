@@ -20,7 +20,7 @@ type tree = part.Tree[any]
 // DB contains tables. It is safe for concurrent use.
 type DB struct {
 	tables  map[string]*table
-	trees   atomic.Pointer[[]*tree] // one per index; immutable
+	trees   atomic.Pointer[[]*tree] // those of all indexes; immutable
 	writeMu sync.Mutex              // held by the write transaction
 	// changed contains the trees that the open write transaction has changed, by position. It is reused to save memory.
 	changed []*part.Txn[any]
@@ -45,7 +45,7 @@ func Compile(declared []*Table) (*Schema, error) {
 			return nil, err
 		}
 		s.tables[d.Name] = t
-		s.trees += len(t.indexes)
+		s.trees += t.trees
 	}
 	return s, nil
 }

@@ -22,13 +22,13 @@ type Change struct {
 	id            string
 }
 
-// treeForWriting returns an index's tree for modification.
-func (tx *Txn) treeForWriting(x *index) *part.Txn[any] {
-	if tx.db.changed[x.tree] == nil {
-		tx.db.changed[x.tree] = tx.trees[x.tree].Txn()
-		tx.touched = append(tx.touched, x.tree)
+// treeForWriting returns the tree at a position for modification.
+func (tx *Txn) treeForWriting(at int) *part.Txn[any] {
+	if tx.db.changed[at] == nil {
+		tx.db.changed[at] = tx.trees[at].Txn()
+		tx.touched = append(tx.touched, at)
 	}
-	return tx.db.changed[x.tree]
+	return tx.db.changed[at]
 }
 
 // writableTable returns the named table, and fails unless tx is an open write transaction.
@@ -66,6 +66,12 @@ func (tx *Txn) Insert(table string, row any) error {
 		if x == t.id {
 			continue
 		}
+		if x.Grouped {
+			if err := tx.regroup(x, before, row); err != nil {
+				return err
+			}
+			continue
+		}
 		keys, err := x.rowKeys(row, id)
 		if err != nil {
 			return err
@@ -87,7 +93,7 @@ func (tx *Txn) Insert(table string, row any) error {
 // with one row watch only this row (see watchPrefix). If a new key has the same prefix, the other row is written again,
 // so that they wake.
 func (tx *Txn) insertIntoIndex(x *index, key []byte, row any) (replacedRow any) {
-	to := tx.treeForWriting(x)
+	to := tx.treeForWriting(x.tree)
 	replacedRow, replaced := to.Insert(key, row)
 	if replaced {
 		return replacedRow
@@ -110,13 +116,16 @@ func (tx *Txn) insertIntoIndex(x *index, key []byte, row any) (replacedRow any) 
 
 // removeFromIndex removes a row from an index, except for the keys that are kept.
 func (tx *Txn) removeFromIndex(x *index, row any, id []byte, keepKeys [][]byte) error {
+	if x.Grouped {
+		return tx.regroup(x, row, nil)
+	}
 	keys, err := x.rowKeys(row, id)
 	if err != nil {
 		return err
 	}
 	for _, key := range keys {
 		if !slices.ContainsFunc(keepKeys, func(k []byte) bool { return bytes.Equal(k, key) }) {
-			tx.treeForWriting(x).Delete(key)
+			tx.treeForWriting(x.tree).Delete(key)
 		}
 	}
 	return nil
@@ -132,7 +141,7 @@ func (tx *Txn) Delete(table string, row any) error {
 	if err != nil {
 		return err
 	}
-	before, ok := tx.treeForWriting(t.id).Delete(id)
+	before, ok := tx.treeForWriting(t.id.tree).Delete(id)
 	if !ok {
 		return failure.Newf(failure.NotFound, "row %q not found", id)
 	}
