@@ -47,6 +47,11 @@ const (
 	byMeshService = "represented" // services by the service that they represent in the mesh
 	byGateway     = "gateway"     // mesh gateways by their kind
 	byInstance    = "instance"    // checks by service instance
+	byMeta        = "meta"        // nodes by each of their metadata pairs
+	byAddress     = "address"     // nodes by address
+	byGroup       = "group"       // groups of services; see ServiceGroup
+	byFailure     = "failure"     // checks that are not passing, by failureClass
+	bySerfHealth  = "serf"        // serfHealth checks by node
 )
 
 // Module returns the catalog tables, commands and triggers.

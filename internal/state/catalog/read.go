@@ -1,7 +1,9 @@
 package catalog
 
 import (
+	"cmp"
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/ctl-sh/ctl/internal/api"
@@ -42,6 +44,46 @@ func Nodes(ws store.WatchSet, tx *store.Txn) ([]*Node, query.Result, error) {
 	return nodes, query.Result{Index: store.MaxIndex(tx, TableNodes), Found: true}, err
 }
 
+// NodesWithMeta returns the nodes that have a metadata pair, sorted by name. It reads no other nodes.
+func NodesWithMeta(tx *store.Txn, key, value string) ([]*Node, error) {
+	return listRowsWithValue(tx, TableNodes, byMeta, metaIndexValue(key, value), CompareNodes)
+}
+
+// NodesWithAddress returns the nodes that have an address, sorted by name. It reads no other nodes.
+func NodesWithAddress(tx *store.Txn, address string) ([]*Node, error) {
+	return listRowsWithValue(tx, TableNodes, byAddress, address, CompareNodes)
+}
+
+// CompareNodes compares nodes in the order of lists: by name, ignoring case.
+func CompareNodes(a, b *Node) int { return compareNodeNames(a.Node, b.Node) }
+
+// CompareServices compares instances in the order of lists: by node, then by ID.
+func CompareServices(a, b *Service) int {
+	return cmp.Or(compareNodeNames(a.Node, b.Node), strings.Compare(a.ID, b.ID))
+}
+
+// CompareChecks compares checks in the order of lists: by node, then by ID.
+func CompareChecks(a, b *Check) int {
+	return cmp.Or(compareNodeNames(a.Node, b.Node), strings.Compare(a.CheckID, b.CheckID))
+}
+
+func compareNodeNames(a, b string) int {
+	if a == b {
+		return 0
+	}
+	return strings.Compare(strings.ToLower(a), strings.ToLower(b))
+}
+
+// ServicesOnNode returns the instances on a node, sorted by ID.
+func ServicesOnNode(tx *store.Txn, node string) ([]*Service, error) {
+	return listRowsOnNode[Service](nil, tx, TableServices, node)
+}
+
+// ChecksOnNode returns the checks on a node, sorted by ID.
+func ChecksOnNode(tx *store.Txn, node string) ([]*Check, error) {
+	return listRowsOnNode[Check](nil, tx, TableChecks, node)
+}
+
 // NodeServices returns a node and the services on it, or nil if the node does not exist. The index
 // is not affected by changes of other nodes.
 func NodeServices(ws store.WatchSet, tx *store.Txn, name string) (*Node, []*Service, query.Result, error) {
@@ -78,20 +120,53 @@ func ServiceChecks(ws store.WatchSet, tx *store.Txn, service string) ([]*Check, 
 	return checks, res, err
 }
 
-// ChecksInState returns the checks with the status, ignoring case, or all of them for "any".
+// ChecksInState returns the checks with the status, ignoring case, or all of them for "any", sorted by node. It reads
+// passing checks only if it returns them. The index is the table's.
 func ChecksInState(ws store.WatchSet, tx *store.Txn, status string) ([]*Check, query.Result, error) {
-	checks, err := listRows[Check](ws, tx, TableChecks)
 	res := query.Result{Index: store.MaxIndex(tx, TableChecks), Found: true}
-	if status == "any" {
-		return checks, res, err
+	var checks []*Check
+	_, err := WatchTableVersion(ws, tx, TableChecks)
+	switch {
+	case err != nil:
+	case IncludesPassing(status):
+		checks, err = listRows[Check](nil, tx, TableChecks)
+	default:
+		checks, err = listRowsWithValue(tx, TableChecks, byFailure, failureClass(status), CompareChecks)
 	}
-	var matching []*Check
-	for _, c := range checks {
-		if strings.EqualFold(c.Status, status) {
-			matching = append(matching, c)
+	return slices.DeleteFunc(checks, func(c *Check) bool { return !c.InState(status) }), res, err
+}
+
+// InState reports whether [ChecksInState] returns c for status.
+func (c *Check) InState(status string) bool {
+	return status == "any" || strings.EqualFold(c.Status, status)
+}
+
+// IncludesPassing reports whether [ChecksInState] returns passing checks for status. They are usually almost all checks.
+func IncludesPassing(status string) bool {
+	return status == "any" || strings.EqualFold(status, api.Passing)
+}
+
+// FailingChecks returns the checks whose status is not "passing", sorted by node. It reads no other checks.
+func FailingChecks(tx *store.Txn) ([]*Check, error) {
+	var all []*Check
+	for _, class := range failureClasses {
+		checks, err := listRowsWithValue(tx, TableChecks, byFailure, class, CompareChecks)
+		if err != nil {
+			return nil, err
 		}
+		all = append(all, checks...)
 	}
-	return matching, res, err
+	slices.SortFunc(all, CompareChecks)
+	return all, nil
+}
+
+// SerfHealthChecks returns the serfHealth checks, sorted by node. It reads no other checks.
+func SerfHealthChecks(tx *store.Txn) ([]*Check, error) {
+	it, err := tx.Get(TableChecks, bySerfHealth)
+	if err != nil {
+		return nil, fmt.Errorf("list %s checks: %w", api.SerfHealthCheckID, err)
+	}
+	return store.Collect[Check](it), nil
 }
 
 // Services returns all instances of all services, sorted by node, and the table's index.
@@ -168,16 +243,37 @@ func Watch(ws store.WatchSet, tx *store.Txn, t Target) (*Head, query.Result, err
 	return serviceIndex.watch(ws, tx, t.Service)
 }
 
+// indexAndKey returns the index that contains the target's instances, and the first part of their keys.
+func (t Target) indexAndKey() (index, key string) {
+	switch {
+	case t.Gateways:
+		return byGateway, api.KindMeshGateway
+	case t.Connect:
+		return byMeshService, strings.ToLower(t.Service)
+	}
+	return byName, strings.ToLower(t.Service)
+}
+
+// FirstInstance returns the first instance of a target, by node, for which match returns true, or nil. It reads no
+// further instances.
+func FirstInstance(tx *store.Txn, t Target, match func(*Service) bool) (*Service, error) {
+	index, name := t.indexAndKey()
+	it, err := tx.Get(TableServices, index+"_prefix", name)
+	if err != nil {
+		return nil, fmt.Errorf("list %s by %s %q: %w", TableServices, index, name, err)
+	}
+	for row := it.Next(); row != nil; row = it.Next() {
+		if s := row.(*Service); match(s) {
+			return s, nil
+		}
+	}
+	return nil, nil
+}
+
 // Instances returns the instances of a target, sorted by node. It reads no other services. To wait
 // for a change, call Watch.
 func Instances(tx *store.Txn, t Target) ([]Instance, error) {
-	index, name := byName, strings.ToLower(t.Service)
-	switch {
-	case t.Gateways:
-		index, name = byGateway, api.KindMeshGateway
-	case t.Connect:
-		index = byMeshService
-	}
+	index, name := t.indexAndKey()
 	services, err := listRowsByIndex[Service](tx, TableServices, index, name)
 	if err != nil {
 		return nil, err
@@ -283,13 +379,32 @@ func listRowsByIndex[Row any](tx *store.Txn, table, indexName, firstKeyPart stri
 	return store.Collect[Row](it), nil
 }
 
+// listRowsWithValue returns the rows that have a value in a [store.ValueIndex], sorted by compare.
+func listRowsWithValue[Row any](tx *store.Txn, table, indexName, value string, compare func(a, b *Row) int) ([]*Row, error) {
+	it, err := tx.Get(table, indexName, value)
+	if err != nil {
+		return nil, fmt.Errorf("list %s by %s %q: %w", table, indexName, value, err)
+	}
+	rows := store.Collect[Row](it)
+	slices.SortFunc(rows, compare) // only rows with very long names are out of order
+	return rows, nil
+}
+
 func listRows[Row any](ws store.WatchSet, tx *store.Txn, table string) ([]*Row, error) {
 	it, err := tx.Get(table, store.IndexID)
 	if err != nil {
 		return nil, fmt.Errorf("list %s: %w", table, err)
 	}
 	ws.Add(it.WatchCh())
-	return store.Collect[Row](it), nil
+	n, err := tx.Len(table)
+	if n == 0 {
+		return nil, err
+	}
+	rows := make([]*Row, 0, n)
+	for row := it.Next(); row != nil; row = it.Next() {
+		rows = append(rows, row.(*Row))
+	}
+	return rows, nil
 }
 
 func listRowsOnNode[Row any](ws store.WatchSet, tx *store.Txn, table, node string) ([]*Row, error) {
@@ -297,6 +412,8 @@ func listRowsOnNode[Row any](ws store.WatchSet, tx *store.Txn, table, node strin
 	if err != nil {
 		return nil, fmt.Errorf("list %s of %s: %w", table, node, err)
 	}
-	ws.Add(it.WatchCh())
+	if ws != nil { // the channel would stay in memory with the rows
+		ws.Add(it.WatchCh())
+	}
 	return store.Collect[Row](it), nil
 }

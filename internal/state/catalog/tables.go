@@ -1,6 +1,7 @@
 package catalog
 
 import (
+	"strconv"
 	"strings"
 
 	"github.com/ctl-sh/ctl/internal/api"
@@ -14,6 +15,8 @@ func catalogTables() []store.Table {
 			Schema: newTableSchema(TableNodes,
 				primaryIndex(store.FoldKey(func(n *Node) string { return n.Node })),
 				&store.IndexSchema{Name: byNodeID, Unique: true, AllowMissing: true, Indexer: store.FoldKey(func(n *Node) string { return n.ID })},
+				store.ValueIndex(byMeta, metaIndexValues, nodeKey),
+				store.ValueIndex(byAddress, func(n *Node) []string { return []string{n.Address} }, nodeKey),
 			),
 			New: func() codec.Message { return new(Node) },
 		},
@@ -28,6 +31,7 @@ func catalogTables() []store.Table {
 					}
 					return s.Kind, nodeScopedKey(s.Node, s.ID)
 				}),
+				store.GroupIndex(byGroup, (*Service).GroupKey),
 			),
 			New: func() codec.Message { return new(Service) },
 		},
@@ -38,6 +42,18 @@ func catalogTables() []store.Table {
 				&store.IndexSchema{Name: byInstance, Unique: true, Indexer: store.PairKey(func(c *Check) (string, string) {
 					return nodeScopedKey(c.Node, c.ServiceID), c.CheckID
 				}, false)},
+				store.ValueIndex(byFailure, func(c *Check) []string {
+					if c.Status == api.Passing {
+						return nil
+					}
+					return []string{failureClass(c.Status)}
+				}, func(c *Check) string { return nodeScopedKey(c.Node, c.CheckID) }),
+				&store.IndexSchema{Name: bySerfHealth, Unique: true, AllowMissing: true, Indexer: store.FoldKey(func(c *Check) string {
+					if c.CheckID != api.SerfHealthCheckID {
+						return ""
+					}
+					return c.Node
+				})},
 			),
 			New: func() codec.Message { return new(Check) },
 		},
@@ -50,6 +66,32 @@ func catalogTables() []store.Table {
 			New:    func() codec.Message { return new(Removed) },
 		},
 	}
+}
+
+func nodeKey(n *Node) string { return strings.ToLower(n.Node) }
+
+// failureClasses are the results of failureClass.
+var failureClasses = []string{api.Critical, api.Warning, ""}
+
+// failureClass returns "critical" or "warning" for these statuses, ignoring case, and "" for all others.
+func failureClass(status string) string {
+	for _, class := range failureClasses {
+		if strings.EqualFold(status, class) {
+			return class
+		}
+	}
+	return ""
+}
+
+// metaIndexValue returns the value of a metadata pair in the index byMeta.
+func metaIndexValue(key, value string) string { return strconv.Itoa(len(key)) + ":" + key + value }
+
+func metaIndexValues(n *Node) []string {
+	values := make([]string, 0, len(n.Meta))
+	for key, value := range n.Meta { // the order does not affect the index
+		values = append(values, metaIndexValue(key, value))
+	}
+	return values
 }
 
 func newTableSchema(table string, indexes ...*store.IndexSchema) *store.TableSchema {
