@@ -36,13 +36,13 @@ type absentNode struct {
 // absentNodeCandidates returns the nodes whose serfHealth check is not critical, by lowercase name.
 func (r *reconciler) absentNodeCandidates() (map[string]*absentNode, error) {
 	tx, _ := r.db.Read()
-	checks, _, err := catalog.ChecksInState(nil, tx, "any")
+	checks, err := catalog.SerfHealthChecks(tx)
 	if err != nil {
 		return nil, err
 	}
 	nodes := map[string]*absentNode{}
 	for _, c := range checks {
-		if c.CheckID != api.SerfHealthCheckID || c.Status == api.Critical {
+		if c.Status == api.Critical {
 			continue
 		}
 		node, err := catalog.NodeByName(tx, c.Node)

@@ -636,7 +636,7 @@ func (r *reconciler) deregisterNode(ctx context.Context, name string) error {
 // kept nodes whose members may still be found.
 func (r *reconciler) reapUnknownNodes(ctx context.Context, memberNames map[string]bool) (deferredSome bool, err error) {
 	tx, _ := r.db.Read()
-	checks, _, err := catalog.ChecksInState(nil, tx, "any")
+	checks, err := catalog.SerfHealthChecks(tx)
 	if err != nil {
 		return false, err
 	}
@@ -644,7 +644,7 @@ func (r *reconciler) reapUnknownNodes(ctx context.Context, memberNames map[strin
 	for _, c := range checks {
 		name := strings.ToLower(c.Node)
 		switch {
-		case c.CheckID != api.SerfHealthCheckID || memberNames[name]:
+		case memberNames[name]:
 		case early && !r.seen[name]:
 			deferredSome = true
 		default:

@@ -122,8 +122,8 @@ func (r *reader) exposesService(row *configentry.Row, service string) (bool, err
 	if r.isDestination(service) {
 		return true, nil
 	}
-	instances, err := catalog.Instances(r.tx, target)
-	return slices.ContainsFunc(instances, func(in catalog.Instance) bool { return nonMeshServiceName(in.Service) != "" }), err
+	s, err := catalog.FirstInstance(r.tx, target, func(s *catalog.Service) bool { return nonMeshServiceName(s.Group()) != "" })
+	return s != nil, err
 }
 
 // parseLinks returns the services that the entry of a gateway names, and its wildcards.
@@ -194,20 +194,33 @@ func (r *reader) expandWildcards(wildcards, named []Link) ([]Link, error) {
 
 // wildcardCandidates returns the services that a wildcard in an entry of this kind can match. Names can repeat.
 func (r *reader) wildcardCandidates(kind string) ([]string, error) {
-	services, res, err := catalog.Services(r.ws, r.tx)
+	// An ingress gateway leads into the mesh.
+	nameOf, connect := catalog.ServiceGroup.MeshServiceName, true
+	if kind == entry.KindTerminatingGateway {
+		nameOf, connect = nonMeshServiceName, false
+	}
+	names, res, err := catalog.ServiceNames(r.ws, r.tx, nameOf)
 	if err != nil {
 		return nil, err
 	}
 	r.index = max(r.index, res.Index)
-	var names []string
-	for _, s := range services {
-		name := s.MeshServiceName() // an ingress gateway leads into the mesh
-		if kind == entry.KindTerminatingGateway {
-			name = nonMeshServiceName(s)
+	// Of names that differ only in case, that of the first instance counts.
+	positions := make(map[string]int, len(names))
+	for i, name := range names {
+		at, seen := positions[strings.ToLower(name)]
+		if !seen {
+			positions[strings.ToLower(name)] = i
+			continue
 		}
-		if name != "" {
-			names = append(names, name)
+		target := catalog.Target{Service: name, Connect: connect}
+		if _, _, err := catalog.Watch(r.ws, r.tx, target); err != nil {
+			return nil, err
 		}
+		first, err := catalog.FirstInstance(r.tx, target, func(s *catalog.Service) bool { return nameOf(s.Group()) != "" })
+		if err != nil {
+			return nil, err
+		}
+		names[at] = nameOf(first.Group())
 	}
 	if kind != entry.KindTerminatingGateway {
 		return names, nil
@@ -235,11 +248,11 @@ func hasDestination(e entry.Entry) bool {
 }
 
 // nonMeshServiceName returns the name of a service that does not support the mesh's protocol itself, or "".
-func nonMeshServiceName(s *catalog.Service) string {
-	if s.Kind != "" || s.ConnectNative || s.Service == api.ConsulService {
+func nonMeshServiceName(g catalog.ServiceGroup) string {
+	if g.Kind() != "" || g.ConnectNative() || g.Name() == api.ConsulService {
 		return ""
 	}
-	return s.Service
+	return g.Name()
 }
 
 func (r *reader) serviceProtocol(service string) string {

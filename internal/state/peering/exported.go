@@ -28,12 +28,11 @@ func ExportedServices(ws store.WatchSet, tx *store.Txn) (Exports, query.Result, 
 	for _, s := range e.Services {
 		names := []string{s.Name}
 		if s.Name == entry.Wildcard {
-			instances, found, err := catalog.Services(ws, tx)
+			all, found, err := catalog.ServiceNames(ws, tx, exportableServiceName)
 			if err != nil {
 				return nil, res, err
 			}
-			res.Index = max(res.Index, found.Index)
-			names = exportableServiceNames(instances)
+			names, res.Index = all, max(res.Index, found.Index)
 		}
 		for _, name := range names {
 			for _, c := range s.Consumers {
@@ -62,15 +61,11 @@ func (e Exports) ServicesForPeer(peer string) []string {
 	return names
 }
 
-// exportableServiceNames returns the names of the services that a wildcard export includes: all but the servers and
-// proxies.
-func exportableServiceNames(instances []*catalog.Service) []string {
-	var names []string
-	for _, s := range instances {
-		if s.Service != api.ConsulService && s.Kind == "" {
-			names = append(names, s.Service)
-		}
+// exportableServiceName returns the name of a service that a wildcard export includes, or "". It includes all but the
+// servers and proxies.
+func exportableServiceName(g catalog.ServiceGroup) string {
+	if g.Name() == api.ConsulService || g.Kind() != "" {
+		return ""
 	}
-	slices.Sort(names)
-	return slices.Compact(names)
+	return g.Name()
 }

@@ -27,6 +27,12 @@ const (
 // TableServices is the name of the table.
 const TableServices = "virtual-ips"
 
+// byManualIP is the index of the services by their manual addresses.
+const byManualIP = "manual"
+
+// rowKey returns the key of a row in the index "id".
+func rowKey(r *Row) string { return strings.ToLower(r.Service) }
+
 // Automatic addresses come from 240.0.0.0/4, excluding the first and last address.
 const (
 	firstAddress = 240 << 24
@@ -43,6 +49,7 @@ func Module() store.Module {
 		Tables: []store.Table{{
 			Schema: &store.TableSchema{Name: TableServices, Indexes: map[string]*store.IndexSchema{
 				store.IndexID: {Name: store.IndexID, Unique: true, Indexer: store.FoldKey(func(r *Row) string { return r.Service })},
+				byManualIP:    store.ValueIndex(byManualIP, func(r *Row) []string { return r.Manual }, rowKey),
 			}},
 			New: func() codec.Message { return new(Row) },
 		}},
@@ -122,16 +129,21 @@ func applyReplaceManualIPs(tx *store.WriteTxn, r *Replacement) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	rows, _, err := List(nil, tx.Txn)
-	if err != nil {
-		return nil, err
+	var holders []*Row
+	for _, ip := range r.Manual {
+		it, err := tx.Get(TableServices, byManualIP, ip)
+		if err != nil {
+			return nil, fmt.Errorf("read table %s: %w", TableServices, err)
+		}
+		holders = append(holders, store.Collect[Row](it)...)
 	}
+	slices.SortFunc(holders, func(a, b *Row) int { return strings.Compare(rowKey(a), rowKey(b)) })
 	var unassigned []string
-	for _, row := range rows {
-		remaining := slices.DeleteFunc(slices.Clone(row.Manual), func(ip string) bool { return slices.Contains(r.Manual, ip) })
-		if row == target || len(remaining) == len(row.Manual) {
+	for _, row := range slices.Compact(holders) {
+		if row == target {
 			continue
 		}
+		remaining := slices.DeleteFunc(slices.Clone(row.Manual), func(ip string) bool { return slices.Contains(r.Manual, ip) })
 		unassigned = append(unassigned, row.Service)
 		if err := putManualIPs(tx, row, remaining); err != nil {
 			return nil, err

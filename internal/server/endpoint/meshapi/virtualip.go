@@ -116,7 +116,7 @@ const assignInterval = 100 * time.Millisecond
 // an earlier version.
 func (a *meshAPI) assignMissingVIPs(ctx context.Context) error {
 	tx, _ := a.DB.Read()
-	registered, err := meshServiceNames(tx)
+	registered, _, err := catalog.ServiceNames(nil, tx, catalog.ServiceGroup.MeshServiceName)
 	if err != nil {
 		return err
 	}
@@ -140,18 +140,6 @@ func (a *meshAPI) assignMissingVIPs(ctx context.Context) error {
 			return nil
 		}
 	}
-}
-
-// meshServiceNames returns the names of the services that have a proxy or a Connect-native instance.
-func meshServiceNames(tx *store.Txn) (names []string, err error) {
-	services, _, err := catalog.Services(nil, tx)
-	for _, s := range services {
-		if name := s.MeshServiceName(); name != "" {
-			names = append(names, name)
-		}
-	}
-	slices.Sort(names)
-	return slices.Compact(names), err
 }
 
 // virtualIPKinds are the kinds of configuration entries that give services a virtual IP.

@@ -41,26 +41,27 @@ type usageResponse struct {
 // connectNative is the kind that the public API reports for instances that implement the mesh protocol themselves.
 const connectNative = "connect-native"
 
-func countCatalogUsage(nodes []*catalog.Node, services []*catalog.Service) *usage {
+func countCatalogUsage(nodes int, groups []catalog.ServiceGroup) *usage {
 	u := &usage{
-		ServiceInstances: len(services), Nodes: len(nodes),
+		Nodes: nodes,
 		ConnectServiceInstances: map[string]int{
 			connectNative: 0, api.KindConnectProxy: 0, api.KindAPIGateway: 0, api.KindIngressGateway: 0, api.KindMeshGateway: 0, api.KindTerminatingGateway: 0,
 		},
 	}
 	names := make(map[string]bool)
-	for _, s := range services {
-		name := strings.ToLower(s.Service)
+	for _, g := range groups {
+		name := strings.ToLower(g.Name())
 		names[name] = true
-		if s.Kind != "" {
-			u.ConnectServiceInstances[s.Kind]++
+		u.ServiceInstances += g.Instances
+		if g.Kind() != "" {
+			u.ConnectServiceInstances[g.Kind()] += g.Instances
 			continue
 		}
-		if s.ConnectNative {
-			u.ConnectServiceInstances[connectNative]++
+		if g.ConnectNative() {
+			u.ConnectServiceInstances[connectNative] += g.Instances
 		}
 		if name != api.ConsulService {
-			u.BillableServiceInstances++
+			u.BillableServiceInstances += g.Instances
 		}
 	}
 	u.Services = len(names)
@@ -71,23 +72,26 @@ func (a *operatorAPI) handleGetCatalogCounts(ctx context.Context, r *httpapi.Req
 	if err := a.requireOperatorAccess(ctx, r, authz.Read); err != nil {
 		return nil, err
 	}
-	var nodes []*catalog.Node
-	var services []*catalog.Service
+	var nodes int
+	var groups []catalog.ServiceGroup
 	meta, err := a.Reader.Read(ctx, r.Options, func(ws store.WatchSet, tx *store.Txn) (query.Result, error) {
-		var nodesResult, servicesResult query.Result
-		var err error
-		if nodes, nodesResult, err = catalog.Nodes(ws, tx); err != nil {
-			return nodesResult, err
+		res := query.Result{Index: store.MaxIndex(tx, catalog.TableNodes, catalog.TableServices), Found: true}
+		_, err := catalog.WatchTableVersion(ws, tx, catalog.TableNodes, catalog.TableServices)
+		if err != nil {
+			return res, err
 		}
-		services, servicesResult, err = catalog.Services(ws, tx)
-		return query.Result{Index: max(nodesResult.Index, servicesResult.Index), Found: true}, err
+		if nodes, err = tx.Len(catalog.TableNodes); err != nil {
+			return res, err
+		}
+		groups, _, err = catalog.ServiceGroups(nil, tx)
+		return res, err
 	})
 	resp := &httpapi.Response{Meta: &meta}
 	if err != nil {
 		return resp, err
 	}
 	resp.Body = usageResponse{
-		Usage:            map[string]*usage{a.Datacenter: countCatalogUsage(nodes, services)},
+		Usage:            map[string]*usage{a.Datacenter: countCatalogUsage(nodes, groups)},
 		Index:            meta.Index,
 		LastContact:      meta.LastContact,
 		KnownLeader:      meta.KnownLeader,

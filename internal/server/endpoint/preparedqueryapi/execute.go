@@ -184,13 +184,11 @@ func (a *preparedQueryAPI) resolveNearNode(r *httpapi.Request, value string) (no
 		ip, _, _ = net.SplitHostPort(r.RemoteAddr)
 	}
 	tx, _ := a.DB.Read()
-	nodes, _, err := catalog.Nodes(nil, tx)
-	for _, n := range nodes {
-		if n.Address == ip {
-			return n.Node, nil
-		}
+	nodes, err := catalog.NodesWithAddress(tx, ip)
+	if len(nodes) == 0 {
+		return "", err
 	}
-	return "", err
+	return nodes[0].Node, nil
 }
 
 // executeInLocalDC returns the matching instances of this datacenter as JSON, and whether there are any.

@@ -176,22 +176,21 @@ func parseProxySettings(s *catalog.Service) (p proxySettings) {
 // addDeclaredUpstreams adds the connections that proxies declare as upstreams: the service's own, and those that lead
 // to it.
 func (r *topologyReader) addDeclaredUpstreams() error {
-	services, res, err := catalog.Services(r.ws, r.tx)
-	if err != nil {
-		return err
-	}
-	r.index = max(r.index, res.Index)
 	leading, err := configentry.ServicesRoutingTo(r.tx, r.service)
 	if err != nil {
 		return err
 	}
-	for _, s := range services {
-		if s.Kind != api.KindConnectProxy {
-			continue
-		}
+	leadsHere := func(upstream string) bool {
+		return slices.ContainsFunc(leading, func(name string) bool { return strings.EqualFold(name, upstream) })
+	}
+	proxies, err := r.readCandidateProxies(leadsHere)
+	if err != nil {
+		return err
+	}
+	for _, s := range proxies {
 		isSelf := strings.EqualFold(s.Destination, r.service)
 		for _, u := range parseProxySettings(s).Upstreams {
-			leads := slices.ContainsFunc(leading, func(name string) bool { return strings.EqualFold(name, u.DestinationName) })
+			leads := leadsHere(u.DestinationName)
 			if u.DestinationType == api.UpstreamTypePreparedQuery || u.DestinationName == AllServices || !isSelf && (!leads || u.DestinationPeer != "") {
 				continue
 			}
@@ -201,6 +200,41 @@ func (r *topologyReader) addDeclaredUpstreams() error {
 		}
 	}
 	return nil
+}
+
+// readCandidateProxies returns, sorted by node, the proxies of the service and of those services that may have an
+// upstream for which leadsHere returns true.
+func (r *topologyReader) readCandidateProxies(leadsHere func(upstream string) bool) ([]*catalog.Service, error) {
+	if _, err := catalog.WatchTableVersion(r.ws, r.tx, catalog.TableServices); err != nil {
+		return nil, err
+	}
+	groups, res, err := catalog.ServiceGroups(nil, r.tx)
+	if err != nil {
+		return nil, err
+	}
+	r.index = max(r.index, res.Index)
+	services := map[string]bool{strings.ToLower(r.service): true}
+	for _, g := range groups {
+		for name := range g.UpstreamNames() {
+			if leadsHere(name) {
+				services[strings.ToLower(g.MeshServiceName())] = true
+			}
+		}
+	}
+	var proxies []*catalog.Service
+	for name := range services {
+		instances, err := catalog.Instances(r.tx, catalog.Target{Service: name, Connect: true})
+		if err != nil {
+			return nil, err
+		}
+		for _, in := range instances {
+			if in.Service.Kind == api.KindConnectProxy {
+				proxies = append(proxies, in.Service)
+			}
+		}
+	}
+	slices.SortFunc(proxies, catalog.CompareServices)
+	return proxies, nil
 }
 
 // addUpstreamConnections adds the connections for a proxy's upstream: one for each service that it routes to. Without a
