@@ -1,16 +1,20 @@
 package agent
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"log/slog"
 	"os"
+	"strings"
 	"sync"
 	"time"
 
 	"github.com/ctl-sh/ctl/internal/api/client"
 	"github.com/ctl-sh/ctl/internal/api/watch"
 	"github.com/ctl-sh/ctl/internal/config"
+	"github.com/ctl-sh/ctl/internal/httpapi"
+	"github.com/ctl-sh/ctl/internal/httpapi/inprocess"
 	"github.com/ctl-sh/ctl/internal/util/failure"
 	"github.com/ctl-sh/ctl/internal/util/logging"
 	"github.com/ctl-sh/ctl/internal/util/watchable"
@@ -32,10 +36,19 @@ type watchSpec struct {
 
 // initWatches builds the runner of the watches in the configuration.
 func (a *Agent) initWatches(rt *config.Runtime) error {
-	a.watches = &watchRunner{log: a.componentLogger("agent.watches"), api: a.apiWithAgentToken()}
+	a.watches = &watchRunner{log: a.componentLogger("agent.watches"), api: a.apiForWatches()}
 	specs, err := a.watches.parseWatches(rt)
 	a.watches.desired.Set(specs)
 	return err
+}
+
+// apiForWatches is like apiWithAgentToken, but watches of a service share the cache entry of its other readers.
+func (a *Agent) apiForWatches() client.Transport {
+	return inprocess.Transport(func(ctx context.Context, r *httpapi.WireRequest) *httpapi.WireResponse {
+		r.Token = cmp.Or(r.Token, a.tokens.AgentToken())
+		r.UseCache = strings.HasPrefix(r.Path, "/v1/health/service/")
+		return a.ref.serveOwnRequest(ctx, r)
+	})
 }
 
 // parseWatches parses the watches in the configuration. It fails at the first invalid one.

@@ -79,9 +79,9 @@ func (m *Mux) fallBackToCache(x *exchange, res result) result {
 	return res
 }
 
-// isCacheable reports whether the request may use the cache. Agents' requests may not, because they fill it.
+// isCacheable reports whether the request may use the cache. Agents' requests fill it, so they must opt in.
 func (m *Mux) isCacheable(x *exchange) bool {
-	return m.cfg.Cache != nil && x.route.Cacheable && x.r != nil
+	return m.cfg.Cache != nil && x.route.Cacheable && (x.r != nil || x.wire.UseCache)
 }
 
 // isServerFailure reports whether k means that no agent could serve the request, as opposed to an invalid request.

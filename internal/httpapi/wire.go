@@ -36,6 +36,8 @@ type WireRequest struct {
 	// From is set by the receiver and never transmitted. All other fields are claims by the sender, which may be a
 	// compromised client host: only Token may be used for authorization.
 	From Origin `msg:"-"`
+	// UseCache lets the [Cache] serve a request of the local agent like a client's. It is never transmitted.
+	UseCache bool `msg:"-"`
 }
 
 // IsWrite reports whether running the request twice may have a different effect than running it once.

@@ -403,6 +403,29 @@ func TestThousandWatchersCostOneQuery(t *testing.T) {
 	})
 }
 
+func TestLocalAgentRequestsCanUseTheCache(t *testing.T) {
+	runWithAgentPair(t, nil, func(t *testing.T, p *agentPair) {
+		p.registerAll(webOne)
+		others := p.startWatchers(t.Context(), 1, onWeb+"?index=11&wait=10m")
+		p.takeUpstreamRequests()
+		done := make(chan *httpapi.WireResponse)
+		go func() {
+			r := &httpapi.WireRequest{Method: http.MethodGet, Path: onWeb, RawQuery: "index=11&passing=1", UseCache: true}
+			done <- p.doOnClient(t.Context(), r)
+		}()
+		if got := p.takeUpstreamRequests(); len(got) != 0 {
+			t.Errorf("got requests to servers %v, want none", got)
+		}
+		time.Sleep(time.Minute)
+		p.registerAll(webTwo)
+		got, want := <-done, doGet(t.Context(), p.server, onWeb+"?passing=1").Body.String()
+		if string(got.Body) != want || got.ParseHeader().Get("X-Consul-Index") != "12" {
+			t.Errorf("got %s%s\nwant index 12 and %s", got.Header, got.Body, want)
+		}
+		others.wg.Wait()
+	})
+}
+
 func TestWatchersShareResponses(t *testing.T) {
 	runWithAgentPair(t, nil, func(t *testing.T, p *agentPair) {
 		p.registerAll(webOne)
