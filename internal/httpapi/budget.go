@@ -53,10 +53,11 @@ const (
 // getBuffer returns an empty buffer with a capacity of at least size bytes, and not much more.
 func (u *responseBudget) getBuffer(size int) *bytes.Buffer {
 	b, _ := u.buffers.Get().(*bytes.Buffer)
-	if b == nil || b.Cap() > 2*size {
-		if b != nil {
-			u.buffers.Put(b)
-		}
+	if b != nil && b.Cap() > 2*size {
+		u.buffers.Put(b)
+		b = nil
+	}
+	if b == nil || b.Cap() < size { // growing it would double its capacity
 		b = new(bytes.Buffer)
 	}
 	b.Reset()
