@@ -28,7 +28,6 @@ import (
 	"github.com/ctl-sh/ctl/internal/server/leader"
 	"github.com/ctl-sh/ctl/internal/state/acl/authz"
 	"github.com/ctl-sh/ctl/internal/state/catalog"
-	"github.com/ctl-sh/ctl/internal/state/coordinate"
 	"github.com/ctl-sh/ctl/internal/state/query"
 	"github.com/ctl-sh/ctl/internal/state/store"
 	"github.com/ctl-sh/ctl/internal/util/failure"
@@ -63,6 +62,7 @@ type catalogAPI struct {
 	Config
 	healthCache healthCache
 	listCache   bodycache.Cache[string, catalog.TableVersion] // complete lists by name
+	rowCache    rowCache
 }
 
 // New returns the catalog endpoint. Nodes are registered in d.Datacenter.
@@ -186,25 +186,32 @@ func (a *catalogAPI) handleListNodes(ctx context.Context, r *httpapi.Request) (*
 	if err != nil {
 		return nil, err
 	}
-	var nodes []*catalog.Node
-	var origin coordinate.Origin
-	return serveCachedList(ctx, a, &sel, listSpec{"nodes", []string{catalog.TableNodes}}, func(ws store.WatchSet, tx *store.Txn) (res query.Result, err error) {
-		if nodes, res, err = catalog.Nodes(ws, tx); err != nil {
-			return res, err
+	tables := []string{catalog.TableNodes}
+	return serveList(ctx, a, &sel, listSpec{"nodes", tables}, []any{}, watchTables(tables), func(tx *store.Txn) (any, error) {
+		metaFilter, key := parseNodeMetaFilter(r), newRowCacheKey("nodes", r)
+		key.useWAN = r.NeedsWANAddresses(a.Datacenter)
+		l := rowList[*catalog.Node]{key: key, compare: catalog.CompareNodes}
+		var err error
+		if sel.canReadAll(authz.Node) {
+			l.rows, err = metaFilter.matchingNodes(tx)
+		} else { // the response reports hidden nodes even if they do not match
+			l.key.list, l.visible = "all nodes", func(n *catalog.Node) bool { return sel.canReadNode(n.Node) }
+			l.rows, _, err = catalog.Nodes(nil, tx)
 		}
-		origin, err = distanceOrigin(tx, r)
-		return res, err
-	}, func() (any, error) {
-		metaFilter := parseNodeMetaFilter(r)
-		rows := filterRows(nodes, func(n *catalog.Node) bool {
-			return sel.canReadNode(n.Node) && metaFilter.matchesNode(n) && sel.filter.Match(n)
-		})
-		if r.NeedsWANAddresses(a.Datacenter) {
-			for i := range rows {
-				rows[i] = nodeWithWANAddress(rows[i])
+		if err != nil {
+			return nil, err
+		}
+		var encoder rowEncoder
+		l.text = func(n *catalog.Node) (string, error) {
+			switch {
+			case !metaFilter.matchesNode(n) || !sel.filter.Match(n):
+				return noMatch, nil
+			case key.useWAN:
+				return encoder.encode(nodeWithWANAddress(n))
 			}
+			return encoder.encode(n)
 		}
-		return rows, coordinate.SortByDistance(&origin, rows, func(n *catalog.Node) string { return n.Node })
+		return encodeList(a, tx, r, &l, func(n *catalog.Node) string { return n.Node })
 	})
 }
 
@@ -280,49 +287,6 @@ func (a *catalogAPI) handleListNodeServices(ctx context.Context, r *httpapi.Requ
 	return &httpapi.Response{Meta: meta, Body: &nodeServiceList{Node: node, Services: rows}}, err
 }
 
-// handleListServiceTags returns the service names with their tags. Nodes are read only if the request filters by them.
-func (a *catalogAPI) handleListServiceTags(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
-	sel, err := newRequestFilter[serviceNode](ctx, a, r)
-	if err != nil {
-		return nil, err
-	}
-	metaFilter := parseNodeMetaFilter(r)
-	if sel.filter == nil && len(metaFilter) == 0 {
-		return a.serveUnfilteredServiceTags(ctx, sel)
-	}
-	var instances []catalog.Instance
-	meta, err := a.Reader.Read(ctx, r.Options, func(ws store.WatchSet, tx *store.Txn) (res query.Result, err error) {
-		instances, res, err = catalog.AllInstances(ws, tx)
-		return res, err
-	})
-	if err != nil {
-		return &httpapi.Response{Meta: &meta}, err
-	}
-	tags := tagsByService{}
-	for _, in := range instances {
-		if sel.canReadService(in.Service.Service) && metaFilter.matchesNode(in.Node) && sel.filter.Match(newFlatInstanceRow(in)) {
-			tags.add(in.Service)
-		}
-	}
-	return &httpapi.Response{Meta: &meta, Body: tags.sortedTags()}, nil
-}
-
-func (a *catalogAPI) serveUnfilteredServiceTags(ctx context.Context, sel requestFilter[serviceNode]) (*httpapi.Response, error) {
-	var services []*catalog.Service
-	return serveCachedList(ctx, a, &sel, listSpec{"services", []string{catalog.TableServices}}, func(ws store.WatchSet, tx *store.Txn) (res query.Result, err error) {
-		services, res, err = catalog.Services(ws, tx)
-		return res, err
-	}, func() (any, error) {
-		tags := tagsByService{}
-		for _, s := range services {
-			if sel.canReadService(s.Service) {
-				tags.add(s)
-			}
-		}
-		return tags.sortedTags(), nil
-	})
-}
-
 func (a *catalogAPI) handleListInstances(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
 	return a.serveInstances(ctx, r, catalog.Target{Service: r.PathValue("service")})
 }
@@ -336,24 +300,31 @@ func (a *catalogAPI) handleListNodeChecks(ctx context.Context, r *httpapi.Reques
 	if name == "" {
 		return nil, errMissingNode
 	}
-	return a.serveChecks(ctx, r, listSpec{}, func(ws store.WatchSet, tx *store.Txn) ([]*catalog.Check, query.Result, error) {
-		return catalog.NodeChecks(ws, tx, name)
+	var checks []*catalog.Check
+	watch := func(ws store.WatchSet, tx *store.Txn) (res query.Result, err error) {
+		checks, res, err = catalog.NodeChecks(ws, tx, name)
+		return res, err
+	}
+	return a.serveChecks(ctx, r, listSpec{name: "node " + name}, watch, func(*store.Txn) ([]*catalog.Check, error) {
+		return checks, nil
 	})
 }
 
 func (a *catalogAPI) handleListServiceChecks(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
-	name, metaFilter := r.PathValue("service"), parseNodeMetaFilter(r)
+	name := r.PathValue("service")
 	if name == "" {
 		return nil, errMissingService
 	}
-	return a.serveChecks(ctx, r, listSpec{}, func(ws store.WatchSet, tx *store.Txn) ([]*catalog.Check, query.Result, error) {
-		checks, res, err := catalog.ServiceChecks(ws, tx, name)
-		if err != nil || len(metaFilter) == 0 {
-			return checks, res, err
+	watch := func(ws store.WatchSet, tx *store.Txn) (query.Result, error) {
+		_, res, err := catalog.Watch(ws, tx, catalog.Target{Service: name}) // it covers changes to the service's nodes
+		return res, err
+	}
+	return a.serveChecks(ctx, r, listSpec{name: "service " + name}, watch, func(tx *store.Txn) ([]*catalog.Check, error) {
+		checks, _, err := catalog.ServiceChecks(nil, tx, name)
+		if err != nil {
+			return nil, err
 		}
-		// The service's index covers changes to its nodes.
-		nodes, _, err := catalog.Nodes(nil, tx)
-		return metaFilter.filterChecks(checks, nodes), res, err
+		return parseNodeMetaFilter(r).filterChecks(tx, checks)
 	})
 }
 
@@ -362,41 +333,44 @@ func (a *catalogAPI) handleListChecksByStatus(ctx context.Context, r *httpapi.Re
 	if state == "" {
 		return nil, errMissingState
 	}
-	return a.serveChecks(ctx, r, listSpec{"checks " + state, []string{catalog.TableChecks}}, func(ws store.WatchSet, tx *store.Txn) ([]*catalog.Check, query.Result, error) {
-		checks, res, err := catalog.ChecksInState(ws, tx, state)
-		if err != nil || len(metaFilter) == 0 {
-			return checks, res, err
-		}
-		nodes, nodesRes, err := catalog.Nodes(ws, tx)
-		res.Index = max(res.Index, nodesRes.Index)
-		return metaFilter.filterChecks(checks, nodes), res, err
+	l := listSpec{"checks " + state, []string{catalog.TableChecks}}
+	watch := watchTables(l.tables)
+	if len(metaFilter) > 0 {
+		watch = watchTables([]string{catalog.TableChecks, catalog.TableNodes})
+	}
+	return a.serveChecks(ctx, r, l, watch, func(tx *store.Txn) ([]*catalog.Check, error) {
+		return metaFilter.checksInState(tx, state)
 	})
 }
 
-// serveChecks responds with the checks that read returns, filtered.
-func (a *catalogAPI) serveChecks(ctx context.Context, r *httpapi.Request, l listSpec, read func(store.WatchSet, *store.Txn) ([]*catalog.Check, query.Result, error)) (*httpapi.Response, error) {
+// serveChecks responds with the checks that read returns, filtered. watch and l are as for serveList.
+func (a *catalogAPI) serveChecks(ctx context.Context, r *httpapi.Request, l listSpec, watch query.ReadFunc, read func(*store.Txn) ([]*catalog.Check, error)) (*httpapi.Response, error) {
 	sel, err := newRequestFilter[healthCheck](ctx, a, r)
 	if err != nil {
 		return nil, err
 	}
-	var checks []*catalog.Check
-	var origin coordinate.Origin
-	return serveCachedList(ctx, a, &sel, l, func(ws store.WatchSet, tx *store.Txn) (res query.Result, err error) {
-		if checks, res, err = read(ws, tx); err != nil {
-			return res, err
+	return serveList(ctx, a, &sel, l, []any{}, watch, func(tx *store.Txn) (any, error) {
+		checks, err := read(tx)
+		if err != nil {
+			return nil, err
 		}
-		origin, err = distanceOrigin(tx, r)
-		return res, err
-	}, func() (any, error) {
-		rows := make([]*healthCheck, 0, len(checks))
-		for _, c := range checks {
-			if !sel.canReadNode(c.Node) || c.ServiceName != "" && !sel.canReadService(c.ServiceName) {
-				continue
+		list := rowList[*catalog.Check]{
+			key:     newRowCacheKey(l.name, r),
+			rows:    checks,
+			compare: catalog.CompareChecks,
+		}
+		if allNodes, allServices := sel.canReadAll(authz.Node), sel.canReadAll(authz.Service); !allNodes || !allServices {
+			list.visible = func(c *catalog.Check) bool {
+				return (allNodes || sel.canReadNode(c.Node)) && (allServices || c.ServiceName == "" || sel.canReadService(c.ServiceName))
 			}
+		}
+		var encoder rowEncoder
+		list.text = func(c *catalog.Check) (string, error) {
 			if row := newHealthCheck(c); sel.filter.Match(row) {
-				rows = append(rows, row)
+				return encoder.encode(row)
 			}
+			return noMatch, nil
 		}
-		return rows, coordinate.SortByDistance(&origin, rows, func(row *healthCheck) string { return row.Node })
+		return encodeList(a, tx, r, &list, func(c *catalog.Check) string { return c.Node })
 	})
 }

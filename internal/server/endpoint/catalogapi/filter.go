@@ -1,7 +1,6 @@
 package catalogapi
 
 import (
-	"maps"
 	"slices"
 	"strings"
 
@@ -45,24 +44,59 @@ func (m nodeMetaFilter) matchesNode(n *catalog.Node) bool {
 	return true
 }
 
-// filterChecks returns the checks whose node matches.
-func (m nodeMetaFilter) filterChecks(checks []*catalog.Check, nodes []*catalog.Node) []*catalog.Check {
-	matching := make(map[string]bool, len(nodes))
-	for _, n := range nodes {
-		matching[strings.ToLower(n.Node)] = m.matchesNode(n)
+// matchingNodes returns the nodes that match, sorted by name.
+func (m nodeMetaFilter) matchingNodes(tx *store.Txn) ([]*catalog.Node, error) {
+	if len(m) == 0 {
+		nodes, _, err := catalog.Nodes(nil, tx)
+		return nodes, err
 	}
-	return filterRows(checks, func(c *catalog.Check) bool { return matching[strings.ToLower(c.Node)] })
+	nodes, err := catalog.NodesWithMeta(tx, m[0][0], m[0][1])
+	return slices.DeleteFunc(nodes, func(n *catalog.Node) bool { return !m[1:].matchesNode(n) }), err
 }
 
-// filterRows returns the rows for which keep returns true, in a new slice that is not nil.
-func filterRows[Row any](rows []*Row, keep func(*Row) bool) []*Row {
-	out := make([]*Row, 0, len(rows))
-	for _, row := range rows {
-		if keep(row) {
-			out = append(out, row)
+// filterChecks removes the checks whose node does not match.
+func (m nodeMetaFilter) filterChecks(tx *store.Txn, checks []*catalog.Check) (_ []*catalog.Check, err error) {
+	if len(m) == 0 {
+		return checks, nil
+	}
+	var node *catalog.Node
+	matching := checks[:0]
+	for _, c := range checks {
+		if node == nil || node.Node != c.Node {
+			if node, err = catalog.NodeByName(tx, c.Node); err != nil {
+				return nil, err
+			}
+		}
+		if node != nil && m.matchesNode(node) {
+			matching = append(matching, c)
 		}
 	}
-	return out
+	return matching, nil
+}
+
+// checksInState returns the result of [catalog.ChecksInState] for the nodes that match. It starts with the nodes if the
+// state includes almost all checks, and otherwise with the checks.
+func (m nodeMetaFilter) checksInState(tx *store.Txn, state string) ([]*catalog.Check, error) {
+	if len(m) == 0 || !catalog.IncludesPassing(state) {
+		checks, _, err := catalog.ChecksInState(nil, tx, state)
+		if err != nil {
+			return nil, err
+		}
+		return m.filterChecks(tx, checks)
+	}
+	nodes, err := m.matchingNodes(tx)
+	if err != nil {
+		return nil, err
+	}
+	var all []*catalog.Check
+	for _, n := range nodes {
+		checks, err := catalog.ChecksOnNode(tx, n.Node)
+		if err != nil {
+			return nil, err
+		}
+		all = append(all, checks...)
+	}
+	return slices.DeleteFunc(all, func(c *catalog.Check) bool { return !c.InState(state) }), nil
 }
 
 // hasAllTags reports whether the instance has all tags, ignoring case.
@@ -73,30 +107,6 @@ func hasAllTags(s *catalog.Service, tags []string) bool {
 		}
 	}
 	return true
-}
-
-// tagsByService collects the tags of all instances of each service.
-type tagsByService map[string]map[string]struct{}
-
-func (t tagsByService) add(s *catalog.Service) {
-	tags := t[s.Service]
-	if tags == nil {
-		tags = make(map[string]struct{}, len(s.Tags))
-		t[s.Service] = tags
-	}
-	for _, tag := range s.Tags {
-		tags[tag] = struct{}{}
-	}
-}
-
-// sortedTags returns the tags of each service, sorted.
-func (t tagsByService) sortedTags() map[string][]string {
-	lists := make(map[string][]string, len(t))
-	for name, tags := range t {
-		lists[name] = slices.AppendSeq(make([]string, 0, len(tags)), maps.Keys(tags))
-		slices.Sort(lists[name])
-	}
-	return lists
 }
 
 // emptyIfNil returns list, or an empty slice for nil, which JSON would encode as null.

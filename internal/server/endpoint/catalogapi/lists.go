@@ -1,22 +1,27 @@
 package catalogapi
 
 import (
+	"bytes"
 	"context"
 	"encoding/json"
+	"net/url"
 	"slices"
 
 	"github.com/ctl-sh/ctl/internal/httpapi"
 	"github.com/ctl-sh/ctl/internal/httpapi/bodycache"
 	"github.com/ctl-sh/ctl/internal/state/acl/authz"
 	"github.com/ctl-sh/ctl/internal/state/catalog"
+	"github.com/ctl-sh/ctl/internal/state/coordinate"
 	"github.com/ctl-sh/ctl/internal/state/query"
 	"github.com/ctl-sh/ctl/internal/state/store"
 )
 
-// listSpec describes a response that, if unfiltered, contains all rows of some tables.
+// listSpec describes a list.
 type listSpec struct {
-	name   string   // cache key; "" disables caching
-	tables []string // one or two, which determine the content and the index
+	name string // cache key
+	// tables are the one or two tables that determine the content and the index of the unfiltered list. They are empty for
+	// the list of one node or service.
+	tables []string
 }
 
 // selectsAllRows reports whether the request returns all rows in the default order. All such requests get the same
@@ -25,11 +30,17 @@ func (s *requestFilter[Row]) selectsAllRows() bool {
 	if slices.ContainsFunc([]string{"filter", "near", "node-meta", "peer", httpapi.TranslateOutsideParam}, s.req.Has) {
 		return false
 	}
+	return s.canReadAll(authz.Service) && s.canReadAll(authz.Node)
+}
+
+// canReadAll reports whether the request is allowed to read all local nodes or services, so that their names need not be
+// checked.
+func (s *requestFilter[Row]) canReadAll(resource authz.Resource) bool {
 	auth := s.auth
 	if l, ok := auth.(authz.Lenient); ok {
 		auth = l.Strict() // the only effect of an unreadable row is that its name is recorded
 	}
-	return auth.AllowPrefix(authz.Service, "", authz.Read) && auth.AllowPrefix(authz.Node, "", authz.Read)
+	return !s.peer && auth.AllowPrefix(resource, "", authz.Read)
 }
 
 // isAnonymousWithoutReadAccess reports whether the request has no token and cannot read any node or service. Its lists
@@ -44,14 +55,11 @@ func isAnonymousWithoutReadAccess(r *httpapi.Request, auth authz.Authorizer) boo
 
 // serveCachedList serves a list request. read loads the rows, and body then returns those that match the request and
 // are readable by the token. Neither is called for an unfiltered list that has been requested twice and has not changed
-// since.
+// since. The result of body is an encodedList, or a value to encode as JSON.
 func serveCachedList[Row any](ctx context.Context, a *catalogAPI, sel *requestFilter[Row], l listSpec, read query.ReadFunc, body func() (any, error)) (*httpapi.Response, error) {
-	cached := l.name != "" && sel.selectsAllRows()
+	cached := len(l.tables) > 0 && sel.selectsAllRows()
 	if len(l.tables) > 0 && sel.isAnonymousWithoutReadAccess() {
-		read = func(ws store.WatchSet, tx *store.Txn) (query.Result, error) {
-			_, err := catalog.WatchTableVersion(ws, tx, l.tables...)
-			return query.Result{Index: store.MaxIndex(tx, l.tables...), Found: true}, err
-		}
+		read = watchTables(l.tables)
 	}
 	var content catalog.TableVersion
 	var found *httpapi.SharedBody
@@ -74,16 +82,116 @@ func serveCachedList[Row any](ctx context.Context, a *catalogAPI, sel *requestFi
 	if err != nil || found != nil {
 		return resp, err
 	}
-	if resp.Body, err = body(); err != nil || !cached || !a.listCache.RecordAndCheckRepeat(l.name, content) {
-		return resp, err
-	}
-	encoded, err := json.Marshal(resp.Body)
+	value, err := body()
 	if err != nil {
 		return resp, err
 	}
-	resp.Body, resp.Shared = nil, httpapi.NewSharedBody(encoded)
+	list, isEncoded := value.(encodedList)
+	keep := cached && list.size <= bodycache.MaxBody && a.listCache.RecordAndCheckRepeat(l.name, content)
+	var encoded []byte
+	switch {
+	case !keep && !isEncoded:
+		resp.Body = value
+		return resp, nil
+	case !keep:
+		resp.Append, resp.Size = list.appendTo, list.size
+		if cached {
+			resp.DedupKey = listVersion{l.name, content}
+		}
+		return resp, nil
+	case isEncoded:
+		encoded = list.appendTo(make([]byte, 0, list.size))
+	default:
+		if encoded, err = json.Marshal(value); err != nil {
+			return resp, err
+		}
+	}
+	resp.Shared = httpapi.NewSharedBody(encoded)
 	if len(encoded) <= bodycache.MaxBody {
 		a.listCache.Add(l.name, content, result, resp.Shared)
 	}
 	return resp, nil
+}
+
+// listVersion identifies the body of an unfiltered list.
+type listVersion struct {
+	name    string
+	content catalog.TableVersion
+}
+
+// serveList is like serveCachedList, but reads the rows only once it responds: watch returns just the index, and body
+// receives the state that watch saw last. A blocking query that keeps waiting therefore reads no rows. empty is
+// the body for a request that cannot read anything.
+func serveList[Row any](ctx context.Context, a *catalogAPI, sel *requestFilter[Row], l listSpec, empty any, watch query.ReadFunc, body func(*store.Txn) (any, error)) (*httpapi.Response, error) {
+	var state *store.Txn
+	return serveCachedList(ctx, a, sel, l, func(ws store.WatchSet, tx *store.Txn) (query.Result, error) {
+		state = tx
+		return watch(ws, tx)
+	}, func() (any, error) {
+		if state == nil {
+			return empty, nil
+		}
+		return body(state)
+	})
+}
+
+// watchTables returns a read that only watches one or two tables.
+func watchTables(tables []string) query.ReadFunc {
+	return func(ws store.WatchSet, tx *store.Txn) (query.Result, error) {
+		_, err := catalog.WatchTableVersion(ws, tx, tables...)
+		return query.Result{Index: store.MaxIndex(tx, tables...), Found: true}, err
+	}
+}
+
+// newRowCacheKey returns the key of a list with the request's filters.
+func newRowCacheKey(list string, r *httpapi.Request) rowCacheKey {
+	key := rowCacheKey{list: list, filter: r.Query.Get("filter")}
+	if pairs := r.Query["node-meta"]; len(pairs) > 0 {
+		key.nodeMeta = url.Values{"node-meta": pairs}.Encode()
+	}
+	return key
+}
+
+// encodedList is a response body whose parts are already JSON.
+type encodedList struct {
+	size     int
+	appendTo func(dst []byte) []byte
+}
+
+// encodeList returns the selected rows of l, whose texts are JSON, as an array. With ?near, they are sorted by the
+// distance of their nodes.
+func encodeList[Row comparable](a *catalogAPI, tx *store.Txn, r *httpapi.Request, l *rowList[Row], node func(Row) string) (encodedList, error) {
+	texts, selected, err := l.selectRows(&a.rowCache)
+	if err != nil {
+		return encodedList{}, err
+	}
+	origin, err := distanceOrigin(tx, r)
+	if err != nil {
+		return encodedList{}, err
+	}
+	list := encodedList{size: len("[]"), appendTo: func(dst []byte) []byte {
+		dst = append(dst, '[')
+		for n, i := range selected {
+			if n > 0 {
+				dst = append(dst, ',')
+			}
+			dst = append(dst, texts[i]...)
+		}
+		return append(dst, ']')
+	}}
+	for _, i := range selected {
+		list.size += len(texts[i]) + len(",")
+	}
+	return list, coordinate.SortByDistance(&origin, selected, func(i int) string { return node(l.rows[i]) })
+}
+
+// rowEncoder encodes rows as JSON, reusing its buffer. The zero value is ready to use, and must not be copied.
+type rowEncoder struct{ buffer bytes.Buffer }
+
+func (e *rowEncoder) encode(row any) (string, error) {
+	e.buffer.Reset()
+	if err := json.NewEncoder(&e.buffer).Encode(row); err != nil {
+		return "", err
+	}
+	return string(bytes.TrimSuffix(e.buffer.Bytes(), []byte("\n"))), nil
 }
