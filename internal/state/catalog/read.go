@@ -278,6 +278,10 @@ func Instances(tx *store.Txn, t Target) ([]Instance, error) {
 	if err != nil {
 		return nil, err
 	}
+	return addNodes(tx, services)
+}
+
+func addNodes(tx *store.Txn, services []*Service) ([]Instance, error) {
 	instances := make([]Instance, 0, len(services))
 	for _, s := range services {
 		n, err := NodeByName(tx, s.Node)
@@ -300,6 +304,21 @@ type Health struct {
 // InstanceHealths returns a target's instances with their checks, node checks first. It reads no other services.
 func InstanceHealths(tx *store.Txn, t Target) ([]Health, error) {
 	instances, err := Instances(tx, t)
+	if err != nil {
+		return nil, err
+	}
+	return addChecks(tx, instances)
+}
+
+// InstanceHealthsOnNodes is like InstanceHealths for the instances on some nodes, whose names are in lower case. It reads
+// no nodes or checks of other instances.
+func InstanceHealthsOnNodes(tx *store.Txn, t Target, nodes map[string]bool) ([]Health, error) {
+	index, name := t.indexAndKey()
+	services, err := listRowsByIndex[Service](tx, TableServices, index, name)
+	if err != nil {
+		return nil, err
+	}
+	instances, err := addNodes(tx, slices.DeleteFunc(services, func(s *Service) bool { return !nodes[strings.ToLower(s.Node)] }))
 	if err != nil {
 		return nil, err
 	}

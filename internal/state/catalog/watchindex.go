@@ -97,6 +97,17 @@ func (k watchIndex) watch(ws store.WatchSet, tx *store.Txn, name string) (*Head,
 	return nil, query.Result{Index: store.MaxIndex(tx, TableNodes, TableServices, TableChecks), Found: true}, nil
 }
 
+// ServiceName returns the name, in lower case, of the service whose instances or mesh endpoints h covers. It is "" for the
+// heads of other objects.
+func (h *Head) ServiceName() string {
+	for _, k := range []*watchIndex{&serviceIndex, &connectIndex} {
+		if name, ok := strings.CutPrefix(h.Key, k.prefix); ok {
+			return name
+		}
+	}
+	return ""
+}
+
 // bumpServiceWatchIndexes bumps the indexes of an instance's service after a change to the instance or its checks.
 func bumpServiceWatchIndexes(tx *store.WriteTxn, s *Service) error {
 	if err := serviceIndex.bump(tx, s.Service); err != nil {

@@ -49,6 +49,36 @@ func ExportedServices(ws store.WatchSet, tx *store.Txn) (Exports, query.Result, 
 	return peers, res, nil
 }
 
+// ConsumersOf returns the peers to which a service is exported, ignoring the case of its name, and the same index as
+// [ExportedServices]. Peers can repeat. It neither reads nor watches other services.
+func ConsumersOf(ws store.WatchSet, tx *store.Txn, service string) (peers []string, index store.Index, err error) {
+	entries := configentry.Entries{Tx: tx, Watch: ws, Index: &index}
+	e, _ := entries.Entry(entry.KindExportedServices, entry.ExportedServiceName).(*entry.ExportedServices)
+	if e == nil {
+		return nil, index, nil
+	}
+	for _, s := range e.Services {
+		exported := strings.EqualFold(s.Name, service)
+		if s.Name == entry.Wildcard {
+			target := catalog.Target{Service: service}
+			if _, _, err := catalog.Watch(ws, tx, target); err != nil {
+				return nil, index, err
+			}
+			first, err := catalog.FirstInstance(tx, target, func(s *catalog.Service) bool { return exportableServiceName(s.Group()) != "" })
+			if err != nil {
+				return nil, index, err
+			}
+			exported, index = first != nil, max(index, store.MaxIndex(tx, catalog.TableServices))
+		}
+		for _, c := range s.Consumers {
+			if exported && c.Peer != "" {
+				peers = append(peers, c.Peer)
+			}
+		}
+	}
+	return peers, index, nil
+}
+
 // ServicesForPeer returns the sorted names of the services that are exported to a peer.
 func (e Exports) ServicesForPeer(peer string) []string {
 	var names []string

@@ -77,16 +77,17 @@ func WorstStatus(checks []*catalog.Check) string {
 
 // BestProxyStatus returns the best status of the proxies that accept connections for a service, or "" if it has none.
 func BestProxyStatus(tx *store.Txn, service string) (best string, err error) {
-	all, err := catalog.InstanceHealths(tx, catalog.Target{Service: service, Connect: true})
-	for i := range all {
-		switch status := WorstStatus(all[i].Checks); {
-		case status == api.Passing:
-			return status, err
-		case best != api.Warning:
+	_, listErr := catalog.FirstInstance(tx, catalog.Target{Service: service, Connect: true}, func(s *catalog.Service) bool {
+		var h *catalog.Health
+		if h, err = catalog.InstanceHealthByID(tx, s.Node, s.ID); h == nil {
+			return err != nil
+		}
+		if status := WorstStatus(h.Checks); status == api.Passing || best != api.Warning {
 			best = status
 		}
-	}
-	return best, err
+		return best == api.Passing || err != nil
+	})
+	return best, cmp.Or(err, listErr)
 }
 
 // LookupMeshEndpoints returns the gateways through which proxies reach a peer's service, presented as proxies of that
@@ -176,8 +177,8 @@ func TrustedPeers(ws store.WatchSet, tx *store.Txn, service string) ([]Trusted, 
 	if err != nil {
 		return nil, res, err
 	}
-	exports, exportsRes, err := ExportedServices(ws, tx)
-	res.Index = max(res.Index, exportsRes.Index)
+	consumers, index, err := ConsumersOf(ws, tx, service)
+	res.Index = max(res.Index, index)
 	slices.SortStableFunc(all, func(a, b *Peering) int { return cmp.Compare(a.CreateIndex, b.CreateIndex) })
 	list := []Trusted{}
 	for _, p := range all {
@@ -194,7 +195,7 @@ func TrustedPeers(ws store.WatchSet, tx *store.Txn, service string) ([]Trusted, 
 			TrustDomain: domain,
 			Roots:       p.Remote.Roots,
 			Gateways:    p.Remote.UsableGateways(),
-			Exported:    slices.ContainsFunc(exports.ServicesForPeer(p.Name), func(name string) bool { return strings.EqualFold(name, service) }),
+			Exported:    slices.ContainsFunc(consumers, func(peer string) bool { return strings.EqualFold(peer, p.Name) }),
 		})
 	}
 	return list, res, err

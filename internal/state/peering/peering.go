@@ -266,24 +266,31 @@ func applyImport(tx *store.WriteTxn, c *Import) (any, error) {
 // mergeServiceUpdate returns a service's row after an update. old may be nil.
 func mergeServiceUpdate(old *ImportedService, peer string, u *Update, raftIndex uint64) *ImportedService {
 	row := &ImportedService{Peer: peer, Name: u.Name, Proxies: u.Proxies, CreateIndex: raftIndex, ModifyIndex: raftIndex}
-	prev := map[Key]*Instance{}
-	if old != nil {
-		row.CreateIndex = old.CreateIndex
-		for _, in := range old.Instances {
-			prev[in.Key()] = in
-		}
-	}
-	next := map[Key]*Instance{}
-	maps.Copy(next, prev)
+	changed := make(map[Key]*Instance, len(u.Remove)+len(u.Put)) // nil for a removed instance
 	for _, key := range u.Remove {
-		delete(next, key)
+		changed[key] = nil
 	}
 	for _, in := range u.Put {
-		next[in.Key()] = in.withIndexes(prev[in.Key()], raftIndex)
+		changed[in.Key()] = in
 	}
-	row.Instances = make([]*Instance, 0, len(next))
-	for _, in := range next {
-		row.Instances = append(row.Instances, in)
+	var previous []*Instance
+	if old != nil {
+		row.CreateIndex, previous = old.CreateIndex, old.Instances
+	}
+	// Existing instances keep their order, so that sorting is cheap.
+	row.Instances = make([]*Instance, 0, len(previous)+len(u.Put))
+	for _, prev := range previous {
+		in, isChanged := changed[prev.Key()]
+		if !isChanged {
+			row.Instances = append(row.Instances, prev)
+		} else if delete(changed, prev.Key()); in != nil {
+			row.Instances = append(row.Instances, in.withIndexes(prev, raftIndex))
+		}
+	}
+	for _, in := range changed {
+		if in != nil {
+			row.Instances = append(row.Instances, in.withIndexes(nil, raftIndex))
+		}
 	}
 	slices.SortFunc(row.Instances, func(a, b *Instance) int {
 		return cmp.Or(strings.Compare(a.Node.Node, b.Node.Node), strings.Compare(a.Service.ID, b.Service.ID))

@@ -3,7 +3,9 @@ package peeringapi
 import (
 	"context"
 	"errors"
+	"maps"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -54,21 +56,21 @@ func (a *peeringAPI) sendHeartbeats(ctx context.Context, l *link) error {
 
 // exporter remembers what was sent, so that only changes are sent later.
 type exporter struct {
-	link     *link
-	cluster  peering.Cluster
-	names    []string
-	listed   bool // names was sent
-	services map[string]*exportedState
-	pending  peerlink.Message // not sent yet
-	size     int              // of pending
+	link    *link
+	cluster peering.Cluster
+	names   []string
+	listed  bool // names was sent
+	// spellings contains names by their lowercase form, in which the catalog reports changes.
+	spellings map[string][]string
+	services  map[string]*exportedState
+	pending   peerlink.Message // not sent yet
+	size      int              // of pending
 }
 
 // exportedState is a service as it was sent.
 type exportedState struct {
-	// head and proxiesHead are the catalog heads of the instances and of their proxies.
-	head, proxiesHead *catalog.Head
-	instances         map[peering.Key]exportedInstance
-	proxies           string
+	instances map[peering.Key]exportedInstance
+	proxies   string
 }
 
 // exportedInstance is an instance as it was sent. Catalog rows are immutable, so equal pointers mean equal content.
@@ -88,9 +90,12 @@ const maxExportBytes = 256 << 10
 // exportServices sends the exported services, and then every change, until ctx is canceled.
 func (a *peeringAPI) exportServices(ctx context.Context, p *peering.Peering, l *link) error {
 	e := &exporter{link: l, cluster: l.cluster, services: map[string]*exportedState{}}
+	tracker, stop := trackCatalogChanges(a.DB)
+	defer stop()
+	var namesChanged store.WatchSet
 	for {
+		changes := tracker.take()
 		ws := store.WatchSet{}
-		tx, _ := a.DB.Read()
 		localCluster, err := a.identity.Cluster(ws)
 		if err != nil {
 			return err
@@ -98,13 +103,21 @@ func (a *peeringAPI) exportServices(ctx context.Context, p *peering.Peering, l *
 		if !clustersEqual(localCluster, e.cluster) {
 			e.cluster, e.pending.From = localCluster, &localCluster
 		}
-		exports, _, err := peering.ExportedServices(ws, tx)
-		if err != nil {
+		if changes.all || anyClosed(namesChanged) {
+			namesChanged = store.WatchSet{}
+			exports, _, err := peering.ExportedServices(namesChanged, changes.tx)
+			if err != nil {
+				return err
+			}
+			if err := e.queueNames(changes, exports.ServicesForPeer(p.Name)); err != nil {
+				return err
+			}
+		}
+		if err := e.sendChanges(changes); err != nil {
 			return err
 		}
-		if err := e.sendChanges(ws, tx, exports.ServicesForPeer(p.Name)); err != nil {
-			return err
-		}
+		maps.Copy(ws, namesChanged)
+		ws.Add(tracker.wake)
 		if err := ws.WatchCtx(ctx); err != nil {
 			return err
 		}
@@ -112,59 +125,87 @@ func (a *peeringAPI) exportServices(ctx context.Context, p *peering.Peering, l *
 	}
 }
 
-// sendChanges sends all changes since the last call.
-func (e *exporter) sendChanges(ws store.WatchSet, tx *store.Txn, names []string) error {
+func anyClosed(ws store.WatchSet) bool {
+	for c := range ws {
+		select {
+		case <-c:
+			return true
+		default:
+		}
+	}
+	return false
+}
+
+// queueNames adds the list of exported services to the pending message if it has changed, and all instances of those
+// that are new. If everything may have changed, it compares all instances of the others, too.
+func (e *exporter) queueNames(changes catalogChanges, names []string) error {
 	if !e.listed || !slices.Equal(names, e.names) {
 		e.pending.Listed, e.pending.Names = true, names
 		e.listed, e.names = true, names
-		for name := range e.services {
-			if _, still := slices.BinarySearch(names, name); !still {
-				delete(e.services, name)
-			}
+		maps.DeleteFunc(e.services, func(name string, _ *exportedState) bool {
+			_, still := slices.BinarySearch(names, name)
+			return !still
+		})
+		e.spellings = make(map[string][]string, len(names))
+		for _, name := range names {
+			lower := strings.ToLower(name)
+			e.spellings[lower] = append(e.spellings[lower], name)
 		}
 	}
 	for _, name := range names {
-		head, _, err := catalog.Watch(ws, tx, catalog.Target{Service: name})
-		if err != nil {
-			return err
+		if changes.all || e.services[name] == nil {
+			if err := e.queueServiceChanges(changes.tx, name, nil); err != nil {
+				return err
+			}
 		}
-		proxiesHead, _, err := catalog.Watch(ws, tx, catalog.Target{Service: name, Connect: true})
-		if err != nil {
-			return err
-		}
-		if prev := e.services[name]; prev != nil && prev.head == head && prev.proxiesHead == proxiesHead {
-			continue
-		}
-		healths, err := catalog.InstanceHealths(tx, catalog.Target{Service: name})
-		if err != nil {
-			return err
-		}
-		cur := &exportedState{head: head, proxiesHead: proxiesHead, instances: make(map[peering.Key]exportedInstance, len(healths))}
-		if cur.proxies, err = peering.BestProxyStatus(tx, name); err != nil {
-			return err
-		}
-		if err := e.queueServiceChanges(name, cur, healths); err != nil {
-			return err
+	}
+	return nil
+}
+
+// sendChanges sends the pending message and the changes of the exported services. It reads no other services.
+func (e *exporter) sendChanges(changes catalogChanges) error {
+	for _, lower := range slices.Sorted(maps.Keys(changes.services)) {
+		for _, name := range e.spellings[lower] {
+			if err := e.queueServiceChanges(changes.tx, name, changes.nodes); err != nil {
+				return err
+			}
 		}
 	}
 	return e.flush()
 }
 
 // queueServiceChanges adds a service's changes to the pending message, and sends the message when it is large enough.
-func (e *exporter) queueServiceChanges(name string, cur *exportedState, healths []catalog.Health) error {
-	prev := e.services[name]
-	e.services[name] = cur
-	u := &peerlink.Service{Name: name, Listed: prev == nil, Proxies: cur.proxies}
-	if prev == nil {
-		prev = &exportedState{}
+// It compares only the instances on nodes, whose names are in lower case, or all instances if nodes is nil.
+func (e *exporter) queueServiceChanges(tx *store.Txn, name string, nodes map[string]bool) (err error) {
+	var healths []catalog.Health
+	if target := (catalog.Target{Service: name}); nodes == nil {
+		healths, err = catalog.InstanceHealths(tx, target)
+	} else {
+		healths, err = catalog.InstanceHealthsOnNodes(tx, target, nodes)
 	}
+	if err != nil {
+		return err
+	}
+	cur := e.services[name]
+	u := &peerlink.Service{Name: name, Listed: cur == nil}
+	if u.Proxies, err = peering.BestProxyStatus(tx, name); err != nil {
+		return err
+	}
+	if cur == nil {
+		cur = &exportedState{instances: make(map[peering.Key]exportedInstance, len(healths))}
+		e.services[name] = cur
+	}
+	sentProxies := cur.proxies
+	cur.proxies = u.Proxies
+	present := make(map[peering.Key]bool, len(healths))
 	var changed []msgp.Raw
 	for i := range healths {
 		h := &healths[i]
 		in := exportedInstance{h.Node, h.Service, peering.WorstStatus(h.Checks)}
 		key := peering.Key{Node: h.Node.Node, ID: h.Service.ID}
-		cur.instances[key] = in
-		if prev.instances[key] != in {
+		present[key] = true
+		if cur.instances[key] != in {
+			cur.instances[key] = in
 			row := &peering.Instance{Node: *in.node, Service: *in.service, Status: in.status}
 			row.Service.Proxy = nil // it is only for the mesh of this cluster, and may contain secrets
 			encoded, err := codec.Encode(row)
@@ -177,12 +218,13 @@ func (e *exporter) queueServiceChanges(name string, cur *exportedState, healths 
 			u.Keys = append(u.Keys, key)
 		}
 	}
-	for key := range prev.instances {
-		if _, still := cur.instances[key]; !still {
+	for key := range cur.instances {
+		if (nodes == nil || nodes[strings.ToLower(key.Node)]) && !present[key] {
+			delete(cur.instances, key)
 			u.Remove = append(u.Remove, key)
 		}
 	}
-	if !u.Listed && len(changed)+len(u.Remove) == 0 && prev.proxies == cur.proxies {
+	if !u.Listed && len(changed)+len(u.Remove) == 0 && sentProxies == cur.proxies {
 		return nil // for example, only the output of a check has changed
 	}
 	if e.size > maxExportBytes {

@@ -137,14 +137,14 @@ func (r *topologyReader) diagnoseImportedService(c *Connection) ([]Step, error) 
 
 // diagnoseExportedService checks that a service is exported to a peer, and that the peer can reach it.
 func (r *topologyReader) diagnoseExportedService(c *Connection) ([]Step, error) {
-	all, res, err := peering.ExportedServices(r.ws, r.tx)
+	consumers, index, err := peering.ConsumersOf(r.ws, r.tx, c.To)
 	if err != nil {
 		return nil, err
 	}
-	r.index = max(r.index, res.Index)
+	r.index = max(r.index, index)
 	s := Step{Check: CheckExport, Text: c.To + " is exported to peer " + c.Peer}
-	for _, name := range all.ServicesForPeer(c.Peer) {
-		s.OK = s.OK || strings.EqualFold(name, c.To)
+	for _, peer := range consumers {
+		s.OK = s.OK || strings.EqualFold(peer, c.Peer)
 	}
 	if !s.OK {
 		s.Text = c.To + " is not exported to peer " + c.Peer
