@@ -31,6 +31,12 @@ const (
 	// minimum amount.
 	quietTicks = 2
 	idleBytes  = 8 << 20
+	// Returning memory takes two collections, whose cost grows with the live heap. So the next return waits for one check
+	// per delayBytes of it, which limits that cost to about 1 % of a CPU. Otherwise a server with a large catalog would
+	// collect its whole heap twice after every short burst of requests.
+	// The first smallHeapBytes cause no delay.
+	delayBytes     = 2 << 20
+	smallHeapBytes = 64 << 20
 	// busyBytes is the allocation between two checks above which the agent is not idle. The exit of enough goroutines
 	// to hold idleBytes also counts as activity, because no collection has freed their memory yet. Each holds about
 	// goroutineBytes, including its connection's buffers.
@@ -62,6 +68,7 @@ type memoryTuner struct {
 	lastGoroutines uint64 // goroutines at the last check
 	maxGoroutines  uint64 // maximum since memory was last returned
 	quiet          int    // number of consecutive idle checks
+	delay          int    // number of further checks before memory may be returned again
 	costly         int    // number of further checks at which collections count as costly
 	markTime       time.Duration
 	ticks          int // checks since markTime last changed, which happens at the end of a collection
@@ -82,6 +89,12 @@ func (t *memoryTuner) observeHeap(h heapStats) (percent int, release bool) {
 	if h.cycles != t.cycles || h.objects > t.objects+busyBytes || manyExited {
 		t.quiet = 0
 	}
+	if t.delay = max(0, t.delay-1); manyExited {
+		t.delay = 0
+	}
+	if t.delay > 0 {
+		t.quiet = min(t.quiet, quietTicks-1)
+	}
 	t.costly = max(0, t.costly-1)
 	t.ticks++
 	if h.markTime-t.markTime > time.Duration(t.ticks)*costlyTime {
@@ -96,7 +109,7 @@ func (t *memoryTuner) observeHeap(h heapStats) (percent int, release bool) {
 	exitedBytes := (t.maxGoroutines - h.goroutines) * goroutineBytes
 	release = t.quiet == quietTicks && garbage+h.free+h.unused+exitedBytes > idleBytes
 	if release {
-		t.maxGoroutines = h.goroutines
+		t.maxGoroutines, t.delay = h.goroutines, int((h.live-min(h.live, smallHeapBytes))/delayBytes)
 	}
 	return gcPercent(h.live, t.costly > 0), release
 }

@@ -76,6 +76,25 @@ func TestMemoryIsReleasedOnceAfterLoad(t *testing.T) {
 	}
 }
 
+func TestLargeHeapIsNotCollectedAfterEveryBurst(t *testing.T) {
+	var m memoryTuner
+	h := heapStats{live: 400 << 20, objects: 400 << 20, unused: 30 << 20}
+	const ticks = int(10 * time.Minute / tuneInterval)
+	releases, last := 0, 0
+	for tick := range ticks {
+		if tick%4 == 0 && tick < ticks/2 {
+			h.objects += 2 * busyBytes
+		}
+		if _, release := m.observeHeap(h); release {
+			releases, last, h.objects = releases+1, tick, h.live
+		}
+	}
+	if releases > 6 || last < ticks/2 {
+		t.Errorf("5 minutes with a burst every 2 s: memory was returned %d times, last at check %d; want at most 6, last after check %d",
+			releases, last, ticks/2)
+	}
+}
+
 // Closed connections leave garbage that is only counted at the next collection, which may be two
 // minutes later on an idle agent.
 func TestMemoryIsReleasedAfterConnectionsClose(t *testing.T) {
