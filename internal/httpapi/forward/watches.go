@@ -6,18 +6,15 @@ import (
 	"net/url"
 	"slices"
 	"strings"
-	"sync"
 
 	"github.com/ctl-sh/ctl/internal/httpapi"
-	"github.com/ctl-sh/ctl/internal/util/failure"
 )
 
 // watchGroup holds the blocking queries that are waiting in other datacenters. Identical queries share one request, so
 // a thousand clients watching a key cost the other datacenter one blocking query. A response can then predate one of
 // the requests, as docs/decisions/0012-answer-watches-from-memory.md allows. The zero value is ready to use.
 type watchGroup struct {
-	mu      sync.Mutex
-	waiting map[watchKey]*sharedWatch
+	callGroup[watchKey, *httpapi.WireResponse]
 }
 
 // watchKey contains everything on which the response depends.
@@ -26,16 +23,6 @@ type watchKey struct {
 
 	maxResponseBytes int64
 	pretty           bool
-}
-
-// sharedWatch is a blocking read that waits in another datacenter.
-type sharedWatch struct {
-	refs   int // guarded by watchGroup.mu
-	cancel context.CancelFunc
-
-	done chan struct{} // closed when resp and err are set
-	resp *httpapi.WireResponse
-	err  error
 }
 
 // sharedWatchKey returns the key of a read, and whether other reads may share it. Reads with ?consistent need their own
@@ -55,50 +42,11 @@ func sharedWatchKey(dc string, r *httpapi.WireRequest) (watchKey, bool) {
 // sendCoalesced returns the response to a blocking query. The first of several identical queries calls send, whose
 // context is canceled when no query is waiting any more.
 func (w *watchGroup) sendCoalesced(ctx context.Context, k watchKey, send func(context.Context) (*httpapi.WireResponse, error)) (*httpapi.WireResponse, error) {
-	w.mu.Lock()
-	r := w.waiting[k]
-	if r == nil {
-		r = &sharedWatch{done: make(chan struct{})}
-		var sending context.Context
-		sending, r.cancel = context.WithCancel(context.WithoutCancel(ctx))
-		if w.waiting == nil {
-			w.waiting = map[watchKey]*sharedWatch{}
-		}
-		w.waiting[k] = r
-		go func() {
-			r.resp, r.err = send(sending)
-			w.mu.Lock()
-			w.cancelAndRemove(k, r)
-			w.mu.Unlock()
-			close(r.done)
-		}()
+	shared, err := w.do(ctx, k, send)
+	if err != nil {
+		return nil, err
 	}
-	r.refs++
-	w.mu.Unlock()
-	defer func() {
-		w.mu.Lock()
-		defer w.mu.Unlock()
-		if r.refs--; r.refs == 0 {
-			w.cancelAndRemove(k, r)
-		}
-	}()
-	select {
-	case <-r.done:
-	case <-ctx.Done():
-		return nil, failure.Wrap(failure.Timeout, context.Cause(ctx))
-	}
-	if r.err != nil {
-		return nil, r.err
-	}
-	resp := *r.resp
+	resp := *shared
 	resp.Body = slices.Clip(resp.Body) // append must not write into the shared array
 	return &resp, nil
-}
-
-// cancelAndRemove cancels a query and removes it, so that the next identical one is sent. mu must be held.
-func (w *watchGroup) cancelAndRemove(k watchKey, r *sharedWatch) {
-	r.cancel()
-	if w.waiting[k] == r {
-		delete(w.waiting, k)
-	}
 }
