@@ -30,6 +30,15 @@ func (n *Node) ReadBarrier(ctx context.Context) (uint64, error) {
 	return r.reads.readBarrier(ctx)
 }
 
+// ConfirmLeader is like [Node.ReadBarrier], but returns as soon as the leader has confirmed that it accepts requests.
+func (n *Node) ConfirmLeader(ctx context.Context) error {
+	r, err := n.currentRunState()
+	if err == nil {
+		_, err = r.reads.waitForReadIndex(ctx)
+	}
+	return err
+}
+
 // HandleReadIndex serves another server's request for a read index. It fails with NoLeader if this server is not the
 // leader or cannot prove that it is.
 func (n *Node) HandleReadIndex(ctx context.Context, req ReadIndexRequest) (ReadIndexResponse, error) {
@@ -88,7 +97,7 @@ func (s *linearizableReader) run(ctx context.Context) {
 // every write that any server acknowledged before the call.
 func (s *linearizableReader) waitForReadIndex(ctx context.Context) (uint64, error) {
 	began := time.Now()
-	for {
+	for delay := minConfirmDelay; ; delay = min(2*delay, maxConfirmDelay) {
 		index, err := s.local.awaitNextResult(ctx, s.stopped)
 		if err == nil {
 			return index, nil
@@ -101,16 +110,29 @@ func (s *linearizableReader) waitForReadIndex(ctx context.Context) (uint64, erro
 			s.cfg.Logger.Debug("failed to confirm a read with the leader", logging.KeyError, err)
 			return 0, errNoLeader()
 		}
-		if err := s.waitForLeadershipChange(ctx, min(left, 20*time.Millisecond+rand.N(30*time.Millisecond))); err != nil {
+		l, changed := s.leadership.Watch()
+		if l.LeaderID == "" {
+			delay = minConfirmDelay
+		} else { // no signal tells a follower that the leader has become ready or reachable
+			left = min(left, delay/2+rand.N(delay))
+		}
+		if err := s.waitForLeadershipChange(ctx, changed, left); err != nil {
 			return 0, err
 		}
 	}
 }
 
-// waitForLeadershipChange returns when leadership changes, but after d at the latest.
-func (s *linearizableReader) waitForLeadershipChange(ctx context.Context, maxWait time.Duration) error {
-	_, changed := s.leadership.Watch()
-	t := time.NewTimer(maxWait)
+// minConfirmDelay and maxConfirmDelay bound the backoff after a known leader has failed to confirm a read.
+const (
+	minConfirmDelay = 2 * time.Millisecond
+	maxConfirmDelay = 32 * time.Millisecond
+)
+
+// waitForLeadershipChange returns when changed is closed, but after limit at the latest.
+func (s *linearizableReader) waitForLeadershipChange(
+	ctx context.Context, changed <-chan struct{}, limit time.Duration,
+) error {
+	t := time.NewTimer(limit)
 	defer t.Stop()
 	select {
 	case <-changed:
