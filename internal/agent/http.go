@@ -57,6 +57,7 @@ func (a *Agent) initHTTPMux(rt *config.Runtime) error {
 		Lineage:        a.role.checkLineage,
 		ClusterID:      a.clusterID,
 		RetryTimeout:   rt.Performance.RPCHoldTimeout,
+		Await:          a.role.forwarder.Await,
 		ForwardTimeout: rt.Limits.RPCClientTimeout,
 		MaxWait:        rt.MaxQueryTime,
 		DefaultWait:    rt.DefaultQueryTime,

@@ -112,6 +112,7 @@ func (a *Agent) newServerRole(rt *config.Runtime) (*role, error) {
 	}
 	portComponents, err := a.clusterPortComponents(rt, log, []rpc.Registration{
 		forward.NewRPCHandler(a.ref.serveForwardedRequest),
+		forwarder.AwaitHandler(),
 		remoteOps.RPCHandler(),
 		issuer.RegisterRPC(),
 		recorder.TransferHandler(),

@@ -14,7 +14,8 @@ import (
 
 // dispatch runs the handler on the agent that the route requires: on this one, or by forwarding the request.
 //
-// While there is no leader or no server, it tries again with exponential backoff until Config.RetryTimeout expires.
+// While there is no leader or no server, it waits for one and tries again. The last attempt is made when
+// Config.RetryTimeout expires.
 func (m *Mux) dispatch(ctx context.Context, x *exchange) result {
 	if x.req.isBlocking() {
 		ctx = m.withParking(ctx, x)
@@ -27,7 +28,8 @@ func (m *Mux) dispatch(ctx context.Context, x *exchange) result {
 		var res result
 		w := x.placement()
 		// A resumed query continues here, even if this agent would no longer be the right one for a new request.
-		if w == Local || x.resumed != nil || m.cfg.Dispatcher.CanServeLocally(w, x.req.Options.Datacenter) {
+		local := w == Local || x.resumed != nil || m.cfg.Dispatcher.CanServeLocally(w, x.req.Options.Datacenter)
+		if local {
 			res = m.handleLocally(ctx, x, w)
 		} else {
 			res = m.forwardRequest(ctx, x)
@@ -41,7 +43,47 @@ func (m *Mux) dispatch(ctx context.Context, x *exchange) result {
 		if !time.Now().Before(deadline) || !backoff.Sleep(ctx, delay/2+rand.N(delay)) {
 			return res
 		}
+		if m.awaitRetry(ctx, x.req, res.need(w, local), deadline); ctx.Err() != nil {
+			return res
+		}
 	}
+}
+
+// Need is what a request is waiting for. The values are sent to other agents.
+type Need uint8
+
+const (
+	// NeedConnection is a connection to a server.
+	NeedConnection Need = iota
+	// NeedState is a server that can serve stale reads.
+	NeedState
+	// NeedLeader is a server that can reach the leader.
+	NeedLeader
+)
+
+// need returns what a request with placement w lacked. local is whether it ran on this agent.
+func (r *result) need(w Placement, local bool) Need {
+	switch kind, _ := r.failureKind(); {
+	case !local && r.forwarded == nil:
+		return NeedConnection
+	case w == Leader || kind == failure.NoLeader:
+		return NeedLeader
+	default:
+		return NeedState
+	}
+}
+
+// awaitRetry blocks until req is worth retrying, but not beyond deadline.
+func (m *Mux) awaitRetry(ctx context.Context, req *Request, need Need, deadline time.Time) {
+	if m.cfg.Await == nil {
+		return
+	}
+	if req.isBlocking() {
+		ctx = WithBackgroundRetry(ctx) // its client expects to wait
+	}
+	ctx, cancel := context.WithDeadline(ctx, deadline)
+	defer cancel()
+	m.cfg.Await(ctx, req.Options.Datacenter, need)
 }
 
 // placement returns which agent must run the handler for this request.

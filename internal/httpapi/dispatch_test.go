@@ -96,6 +96,45 @@ func TestUnappliedRequestIsRetried(t *testing.T) {
 	}
 }
 
+// TestRetryWaitsForASignal checks that a request is sent once more after its wait, or when the hold time is over.
+func TestRetryWaitsForASignal(t *testing.T) {
+	const hold = 7 * time.Second
+	noLeader, starting := wireResponds(500, failure.NoLeader, failure.TextNoLeader), wireResponds(500, failure.Unavailable, "starting")
+	for _, c := range []struct {
+		method, url string
+		response    func(context.Context) (*WireResponse, error)
+		need        Need
+		background  bool
+	}{
+		{"PUT", "/v1/kv/a", wireFails(failure.Unavailable, "refused"), NeedConnection, false},
+		{"PUT", "/v1/kv/a", noLeader, NeedLeader, false},
+		{"PUT", "/v1/kv/a", starting, NeedLeader, false},
+		{"GET", "/v1/kv/a", noLeader, NeedLeader, false},
+		{"GET", "/v1/kv/a?stale", starting, NeedState, false},
+		{"GET", "/v1/kv/a?index=7", noLeader, NeedLeader, true},
+	} {
+		for _, signalAfter := range []time.Duration{time.Second, time.Hour} {
+			synctest.Test(t, func(t *testing.T) {
+				d := &scriptedDispatcher{responses: []func(context.Context) (*WireResponse, error){c.response, wireResponds(200, 0, "true")}}
+				start := time.Now()
+				await := func(ctx context.Context, _ string, need Need) {
+					if need != c.need || HasBackgroundRetry(ctx) != c.background {
+						t.Errorf("%s %s: need %d, background %t, want %d and %t", c.method, c.url, need, HasBackgroundRetry(ctx), c.need, c.background)
+					}
+					select {
+					case <-ctx.Done():
+					case <-time.After(signalAfter - time.Since(start)):
+					}
+				}
+				w := doRequest(newMux(t, Config{Routes: sampleRoutes(), Dispatcher: d, RetryTimeout: hold, Await: await}), c.method, c.url, "")
+				if want := min(signalAfter, hold); w.Code != 200 || len(d.got) != 2 || time.Since(start) != want {
+					t.Errorf("%s %s: status %d after %d tries and %v, want 200, 2 and %v", c.method, c.url, w.Code, len(d.got), time.Since(start), want)
+				}
+			})
+		}
+	}
+}
+
 func TestHandlerIsRetriedAfterLeadershipLoss(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		tries := 0

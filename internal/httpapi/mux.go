@@ -118,6 +118,9 @@ type Config struct {
 	// RetryTimeout is how long a request that was definitely not applied is retried while there is no leader or no
 	// server; zero disables retries.
 	RetryTimeout time.Duration
+	// Await blocks until a request to datacenter dc that failed for lack of need is worth retrying, or ctx is done. If
+	// it is nil or returns early, retries are at most 150 ms apart.
+	Await func(ctx context.Context, dc string, need Need)
 	// ClusterID returns the ID of the cluster that this agent belongs to, or "". It may be nil. See [api.ClusterParam].
 	ClusterID func() string
 	// ForwardTimeout is the timeout of a forwarded request, in addition to the wait of a blocking

@@ -20,6 +20,7 @@ import (
 	"github.com/ctl-sh/ctl/internal/cluster/identity"
 	"github.com/ctl-sh/ctl/internal/cluster/roster"
 	"github.com/ctl-sh/ctl/internal/cluster/rpc"
+	"github.com/ctl-sh/ctl/internal/httpapi"
 	"github.com/ctl-sh/ctl/internal/httpapi/forward"
 	"github.com/ctl-sh/ctl/internal/server/endpoint/operatorapi"
 	"github.com/ctl-sh/ctl/internal/server/fsm"
@@ -28,6 +29,7 @@ import (
 	"github.com/ctl-sh/ctl/internal/state/autopilot"
 	"github.com/ctl-sh/ctl/internal/state/query"
 	"github.com/ctl-sh/ctl/internal/state/store"
+	"github.com/ctl-sh/ctl/internal/util/backoff"
 	"github.com/ctl-sh/ctl/internal/util/codec"
 	"github.com/ctl-sh/ctl/internal/util/failure"
 	"github.com/ctl-sh/ctl/internal/util/lifecycle"
@@ -528,10 +530,24 @@ func (s *Server) ForwardingInfo() *forward.Server {
 		ID:        s.id,
 		NodeID:    identity.NodeIDFromRaftID(s.id),
 		IsLagging: s.node.IsLaggingOnFullDisk,
+		Await:     s.awaitNeed,
 		Leader: func() (id, addr string, ready bool) {
 			l := s.node.Leadership().Get()
 			return l.LeaderID, l.LeaderAddr, !l.IsLeader || l.Ready
 		},
+	}
+}
+
+// awaitNeed implements forward.Server.Await. The forwarder shares one call among all requests that need the same.
+func (s *Server) awaitNeed(ctx context.Context, need httpapi.Need) {
+	for need != httpapi.NeedState || !s.Complete() {
+		if err := s.node.ConfirmLeader(ctx); err == nil && need != httpapi.NeedState {
+			return
+		}
+		// The state is catching up, Raft is not running, or there is still no leader.
+		if !backoff.Sleep(ctx, 10*time.Millisecond) {
+			return
+		}
 	}
 }
 

@@ -270,6 +270,27 @@ func (p *Pool) Ready(addr string) bool {
 	return cc.GetState() == connectivity.Ready
 }
 
+// AwaitReady blocks until a connection to addr is established or closed, and opens one if necessary. It returns false
+// if ctx is done first, or the pool was closed before.
+func (p *Pool) AwaitReady(ctx context.Context, addr string) bool {
+	cc, err := p.connFor(addr)
+	if err != nil {
+		return false
+	}
+	for {
+		state := cc.GetState()
+		if state == connectivity.Ready || state == connectivity.Shutdown {
+			return true
+		}
+		if state == connectivity.Idle {
+			cc.Connect()
+		}
+		if !cc.WaitForStateChange(ctx, state) {
+			return false
+		}
+	}
+}
+
 // CloseAddress closes the connections to addr; calls in progress on them fail. The next call opens a new
 // connection.
 func (p *Pool) CloseAddress(addr string) {

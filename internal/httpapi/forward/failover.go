@@ -4,7 +4,6 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
-	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -74,14 +73,7 @@ func (f *Forwarder) startFailoverSearch(dc, addr string, grace time.Duration) *f
 				return
 			}
 		}
-		servers := f.router.Servers(dc)
-		better := f.findServerWithLeader(dc, servers, addr)
-		i := slices.IndexFunc(servers, func(s gossip.Server) bool { return s.Addr == better })
-		if s.found = i >= 0; s.found {
-			for _, worse := range servers[:i] {
-				f.router.NotifyFailed(worse.Addr)
-			}
-		}
+		s.found = f.preferServer(dc, f.findServerWithLeader(dc, f.router.Servers(dc), addr))
 	}()
 	return s
 }

@@ -6,7 +6,7 @@
 // knows the servers from the LAN pool and, on servers, from the WAN pool. A Forwarder sends each request once and
 // unchanged; httpapi retries it if the failure proves that nothing was applied, and limits the number of hops. A server
 // that responds to neither a read nor a probe is considered failed, even if gossip does not know it yet. A server
-// without a leader is replaced by one that has a leader.
+// without a leader is replaced by one that has a leader. Between attempts, requests wait in [Forwarder.Await].
 package forward
 
 import (
@@ -15,6 +15,8 @@ import (
 	"strings"
 	"sync/atomic"
 	"time"
+
+	"golang.org/x/time/rate"
 
 	"github.com/ctl-sh/ctl/internal/cluster/gossip"
 	"github.com/ctl-sh/ctl/internal/cluster/routing"
@@ -79,6 +81,8 @@ type Server struct {
 	Leader func() (id, addr string, ready bool)
 	// IsLagging reports whether this server's state is known to be stale.
 	IsLagging func() bool
+	// Await blocks until this server has what is needed, or ctx is done. It is the only function that may block.
+	Await func(ctx context.Context, need httpapi.Need)
 }
 
 // Forwarder decides where requests run, and sends them there. It implements httpapi.Dispatcher and is safe for
@@ -93,10 +97,18 @@ type Forwarder struct {
 	probes        *rpc.Pool // for ConfirmRemote; separate, so that a failed probe does not abort requests
 
 	searches failoverSearches
+	liveness callGroup[probeKey, *httpapi.WireResponse]
+
+	waits       callGroup[awaitRequest, struct{}]
+	releases    *rate.Limiter // for other agents' background requests
+	legacyUntil atomic.Int64  // time since start; see legacyInterval
 
 	// Replaced in tests.
 	send        func(ctx context.Context, pool *rpc.Pool, addr string, req *httpapi.WireRequest) (*httpapi.WireResponse, error)
 	isConnected func(pool *rpc.Pool, addr string) bool // whether there is a connection to the server
+
+	callAwait       func(ctx context.Context, pool *rpc.Pool, addr string, req *awaitRequest) error
+	awaitConnection func(ctx context.Context, pool *rpc.Pool, addr string) bool
 }
 
 // New returns a Forwarder. It discovers servers once Run is called.
@@ -105,7 +117,15 @@ func New(cfg Config) *Forwarder {
 	if cfg.Server != nil {
 		route.SelfID = cfg.Server.NodeID
 	}
-	f := &Forwarder{cfg: cfg, start: time.Now(), send: Send, isConnected: (*rpc.Pool).Ready}
+	f := &Forwarder{
+		cfg:             cfg,
+		start:           time.Now(),
+		releases:        rate.NewLimiter(releaseRate, releaseBurst),
+		send:            Send,
+		isConnected:     (*rpc.Pool).Ready,
+		callAwait:       callAwait,
+		awaitConnection: func(ctx context.Context, pool *rpc.Pool, addr string) bool { return pool.AwaitReady(ctx, addr) },
+	}
 	if cfg.ConfirmRemote {
 		f.probes, route.Probe = cfg.Pool.Clone(), f.probeRemoteServer
 	}
@@ -257,7 +277,7 @@ func (f *Forwarder) noServersError(ctx context.Context) error {
 }
 
 // StreamToServer calls open with the address of a server of this datacenter, and returns its result. After
-// a failed connection, the next call uses another server.
+// a failed connection, the next call uses another server. Call [Forwarder.Await] before retrying.
 func (f *Forwarder) StreamToServer(ctx context.Context, open func(ctx context.Context, addr string) error) error {
 	if f.cfg.Allow != nil {
 		if err := f.cfg.Allow(); err != nil {

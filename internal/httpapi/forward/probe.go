@@ -74,11 +74,23 @@ func (f *Forwarder) sendWithLivenessProbe(ctx context.Context, pool *rpc.Pool, a
 	return resp, err
 }
 
+// probeKey identifies probes that can be shared.
+type probeKey struct {
+	pool    *rpc.Pool
+	addr    string
+	timeout time.Duration
+}
+
+// respondsToProbe reports whether the server at addr responds in time. Concurrent callers share one probe, so that a
+// busy server does not get another request for each one that is late.
 func (f *Forwarder) respondsToProbe(ctx context.Context, pool *rpc.Pool, addr string, timeout time.Duration) bool {
-	ctx, cancel := context.WithTimeout(ctx, timeout)
-	defer cancel()
-	req := probeRequest
-	_, err := f.send(ctx, pool, addr, &req)
+	key := probeKey{pool, addr, timeout}
+	_, err := f.liveness.do(ctx, key, func(ctx context.Context) (*httpapi.WireResponse, error) {
+		ctx, cancel := context.WithTimeout(ctx, timeout)
+		defer cancel()
+		req := probeRequest
+		return f.send(ctx, pool, addr, &req)
+	})
 	return err == nil
 }
 

@@ -104,6 +104,7 @@ func (a *rpcAttacker) clientRequests() map[string][]map[string]any {
 			{"t": []string{"kv:"}, "k": a.token, "d": "dc1"},
 		},
 		"server.describe":   {},
+		"server.await":      {{"n": 2, "b": true}, {"n": 200, "d": "unknown"}},
 		"credential.redeem": {},
 	}
 	for _, node := range []string{"s1", "s2", victimNode} {
