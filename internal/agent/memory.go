@@ -92,8 +92,8 @@ func (t *memoryTuner) observeHeap(h heapStats) (percent int, release bool) {
 	if t.delay = max(0, t.delay-1); manyExited {
 		t.delay = 0
 	}
-	if t.delay > 0 {
-		t.quiet = min(t.quiet, quietTicks-1)
+	if t.delay > 0 && t.quiet == quietTicks {
+		t.quiet-- // it stays due
 	}
 	t.costly = max(0, t.costly-1)
 	t.ticks++
