@@ -103,7 +103,11 @@ func ServiceGroups(ws store.WatchSet, tx *store.Txn) ([]ServiceGroup, query.Resu
 		return nil, query.Result{}, fmt.Errorf("list groups of %s: %w", TableServices, err)
 	}
 	ws.Add(it.WatchCh())
-	var groups []ServiceGroup
+	n, err := tx.IndexLen(TableServices, byGroup)
+	if err != nil {
+		return nil, query.Result{}, err
+	}
+	groups := make([]ServiceGroup, 0, n)
 	for row := it.Next(); row != nil; row = it.Next() {
 		g := row.(*store.Group)
 		groups = append(groups, ServiceGroup{sample: g.Row.(*Service), Instances: g.Count})

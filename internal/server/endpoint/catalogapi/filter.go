@@ -54,6 +54,25 @@ func (m nodeMetaFilter) matchingNodes(tx *store.Txn) ([]*catalog.Node, error) {
 	return slices.DeleteFunc(nodes, func(n *catalog.Node) bool { return !m[1:].matchesNode(n) }), err
 }
 
+// matchingInstances returns the instances on the nodes that match, sorted by node.
+func (m nodeMetaFilter) matchingInstances(tx *store.Txn) (instances []catalog.Instance, err error) {
+	if len(m) == 0 {
+		instances, _, err = catalog.AllInstances(nil, tx)
+		return instances, err
+	}
+	nodes, err := m.matchingNodes(tx)
+	for _, n := range nodes {
+		services, err := catalog.ServicesOnNode(tx, n.Node)
+		if err != nil {
+			return nil, err
+		}
+		for _, s := range services {
+			instances = append(instances, catalog.Instance{Node: n, Service: s})
+		}
+	}
+	return instances, err
+}
+
 // filterChecks removes the checks whose node does not match.
 func (m nodeMetaFilter) filterChecks(tx *store.Txn, checks []*catalog.Check) (_ []*catalog.Check, err error) {
 	if len(m) == 0 {

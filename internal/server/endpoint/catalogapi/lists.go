@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"encoding/json"
+	"math/bits"
 	"net/url"
 	"slices"
 
@@ -94,7 +95,8 @@ func serveCachedList[Row any](ctx context.Context, a *catalogAPI, sel *requestFi
 		resp.Body = value
 		return resp, nil
 	case !keep:
-		resp.Append, resp.Size = list.appendTo, list.size
+		// The size is rounded up by at most 1/64, so that a list that grows slowly still fits the pooled buffer.
+		resp.Append, resp.Size = list.appendTo, list.size|(1<<bits.Len(uint(list.size/128))-1)
 		if cached {
 			resp.DedupKey = listVersion{l.name, content}
 		}
@@ -152,9 +154,9 @@ func newRowCacheKey(list string, r *httpapi.Request) rowCacheKey {
 	return key
 }
 
-// encodedList is a response body whose parts are already JSON.
+// encodedList is a response body that appends itself as JSON.
 type encodedList struct {
-	size     int
+	size     int // approximate
 	appendTo func(dst []byte) []byte
 }
 

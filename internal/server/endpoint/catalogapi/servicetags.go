@@ -45,12 +45,13 @@ func (a *catalogAPI) handleListServiceTags(ctx context.Context, r *httpapi.Reque
 
 // matchingServiceGroups returns the groups of the instances that match the request and are readable by the token.
 func (a *catalogAPI) matchingServiceGroups(tx *store.Txn, sel *requestFilter[serviceNode]) ([]catalog.ServiceGroup, error) {
-	nodes, err := parseNodeMetaFilter(sel.req).matchingNodes(tx)
+	instances, err := parseNodeMetaFilter(sel.req).matchingInstances(tx)
 	if err != nil {
 		return nil, err
 	}
 	l := rowList[catalog.Instance]{
 		key:     newRowCacheKey("services", sel.req),
+		rows:    instances,
 		compare: func(a, b catalog.Instance) int { return catalog.CompareServices(a.Service, b.Service) },
 		text: func(in catalog.Instance) (string, error) {
 			if sel.filter != nil && !sel.filter.Match(newFlatInstanceRow(in)) {
@@ -61,15 +62,6 @@ func (a *catalogAPI) matchingServiceGroups(tx *store.Txn, sel *requestFilter[ser
 	}
 	if !sel.canReadAll(authz.Service) {
 		l.visible = func(in catalog.Instance) bool { return sel.canReadService(in.Service.Service) }
-	}
-	for _, n := range nodes {
-		services, err := catalog.ServicesOnNode(tx, n.Node)
-		if err != nil {
-			return nil, err
-		}
-		for _, s := range services {
-			l.rows = append(l.rows, catalog.Instance{Node: n, Service: s})
-		}
 	}
 	keys, selected, err := l.selectRows(&a.rowCache)
 	var groups []catalog.ServiceGroup
@@ -87,18 +79,27 @@ func (a *catalogAPI) matchingServiceGroups(tx *store.Txn, sel *requestFilter[ser
 // encoding/json takes several times as long.
 func encodeServiceTags(groups []catalog.ServiceGroup) encodedList {
 	slices.SortFunc(groups, func(a, b catalog.ServiceGroup) int { return strings.Compare(a.Name(), b.Name()) })
-	body, tags := append(make([]byte, 0, 32*len(groups)+len("{}")), '{'), []string{}
-	for i, g := range groups {
-		if tags = append(tags, g.Tags()...); i+1 < len(groups) && groups[i+1].Name() == g.Name() {
-			continue
+	size := len("{}")
+	for _, g := range groups {
+		size += len(g.Name()) + len(`"":[],`)
+		for _, tag := range g.Tags() {
+			size += len(tag) + len(`"",`)
 		}
-		if len(body) > 1 {
-			body = append(body, ',')
-		}
-		slices.Sort(tags)
-		body = jsonutil.AppendStrings(append(jsonutil.AppendString(body, g.Name()), ':'), slices.Compact(tags))
-		tags = tags[:0]
 	}
-	body = append(body, '}')
-	return encodedList{size: len(body), appendTo: func(dst []byte) []byte { return append(dst, body...) }}
+	return encodedList{size: size, appendTo: func(dst []byte) []byte {
+		dst = append(dst, '{')
+		start, tags := len(dst), []string{}
+		for i, g := range groups {
+			if tags = append(tags, g.Tags()...); i+1 < len(groups) && groups[i+1].Name() == g.Name() {
+				continue
+			}
+			if len(dst) > start {
+				dst = append(dst, ',')
+			}
+			slices.Sort(tags)
+			dst = jsonutil.AppendStrings(append(jsonutil.AppendString(dst, g.Name()), ':'), slices.Compact(tags))
+			tags = tags[:0]
+		}
+		return append(dst, '}')
+	}}
 }

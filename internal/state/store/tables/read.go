@@ -57,12 +57,15 @@ func (tx *Txn) treeForReading(at int) *tree {
 }
 
 // Len returns the number of rows in a table, in constant time.
-func (tx *Txn) Len(table string) (int, error) {
-	t := tx.db.tables[table]
-	if t == nil {
-		return 0, errNoTable(table)
+func (tx *Txn) Len(table string) (int, error) { return tx.IndexLen(table, IndexID) }
+
+// IndexLen returns the number of keys in an index, in constant time.
+func (tx *Txn) IndexLen(table, index string) (int, error) {
+	s, _, err := tx.resolveLookup(table, index, nil)
+	if err != nil {
+		return 0, err
 	}
-	return tx.treeForReading(t.id.tree).Len(), nil
+	return tx.treeForReading(s.tree).Len(), nil
 }
 
 // First returns the first row with the given key in an index, and nil if there is none. Without args it returns the
