@@ -36,10 +36,15 @@ func (r *backRef) requestCatalogSync() { r.agent.services.sync.Recheck() }
 // rosterClusterID returns the ID of the cluster that the servers report, or "".
 func (r *backRef) rosterClusterID() string { return r.agent.roster.ClusterID() }
 
-// serverAddresses returns the addresses of this datacenter's servers, without iterating over all members.
+// serverAddresses returns the addresses of this datacenter's servers, without iterating over all members. After a
+// restart, Raft knows them before gossip does.
 func (r *backRef) serverAddresses() (addrs []string) {
 	for _, s := range r.agent.role.forwarder.Servers() {
 		addrs = append(addrs, s.Addr)
+	}
+	peers, _, _ := r.agent.server.Raft().Configuration() // none while Raft does not run
+	for _, p := range peers {
+		addrs = append(addrs, p.Address)
 	}
 	return addrs
 }

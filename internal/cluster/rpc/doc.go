@@ -10,8 +10,9 @@
 //     failure.OutcomeUnknown.
 //   - The deadline and the cancellation of a call also apply on the server.
 //   - Every resource that another agent can use is bounded: connections per address, connections
-//     that have sent nothing yet, streams, message sizes, and time. Requests are bounded in nesting
-//     and list lengths, and a host that is not a server has quotas for streams and bytes in flight.
+//     that have sent nothing yet, handshakes per second, streams, message sizes, and time. Requests are
+//     bounded in nesting and list lengths, and a host that is not a server has quotas for streams and
+//     bytes in flight.
 //
 // The dialer of a [Pool] or [Mux] adds TLS on the client side, the mux's [Security] on the server side; gRPC sees plain
 // connections. Every method and stream declares its [Callers]. By default it denies callers without a server

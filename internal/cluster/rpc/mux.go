@@ -7,9 +7,12 @@ import (
 	"fmt"
 	"log/slog"
 	"net"
+	"runtime"
 	"slices"
 	"sync"
 	"time"
+
+	"golang.org/x/time/rate"
 
 	"github.com/ctl-sh/ctl/internal/pki/tlsconf"
 	"github.com/ctl-sh/ctl/internal/util/backoff"
@@ -80,12 +83,26 @@ type MuxConfig struct {
 	// MaxSilent bounds the connections that have not sent anything yet; zero means 512.
 	// Further ones are closed at once, unless they come from one of Servers.
 	MaxSilent int
+	// HandshakeRate bounds the handshakes per second; zero means handshakesPerCPU for each CPU. Further connections wait,
+	// and count against MaxSilent meanwhile.
+	HandshakeRate rate.Limit
 	// Servers returns the addresses (host:port) of the servers of this datacenter. Their hosts have a further MaxSilent
-	// connections, so that Raft can connect while thousands of agents do. It must not block; nil means none.
+	// connections and are exempt from HandshakeRate, so that Raft can connect while thousands of agents do. It must not
+	// block; nil means none.
 	Servers func() []string
 }
 
+const (
+	// handshakesPerCPU lets TLS handshakes use about a quarter of each CPU. With more, agents that reconnect together
+	// delay Raft's heartbeats; with fewer, they take longer to recover.
+	handshakesPerCPU = 250
+	handshakeBurst   = 64
+)
+
 func (c MuxConfig) withDefaults() MuxConfig {
+	if c.HandshakeRate == 0 {
+		c.HandshakeRate = rate.Limit(handshakesPerCPU * runtime.GOMAXPROCS(0))
+	}
 	if c.Logger == nil {
 		c.Logger = slog.New(slog.DiscardHandler)
 	}
@@ -116,6 +133,7 @@ type Mux struct {
 	cfg         MuxConfig
 	log         *slog.Logger
 	limiter     *connlimit.Limiter
+	handshakes  *rate.Limiter
 	silentSlots chan struct{} // has an element for each connection whose protocol is not known yet
 	serverSlots chan struct{} // the same for connections from servers that do not fit into silentSlots
 	raft        *connQueue
@@ -137,6 +155,7 @@ func NewMux(cfg MuxConfig) (*Mux, error) {
 		cfg:         cfg,
 		log:         cfg.Logger,
 		limiter:     connlimit.New(cfg.MaxConnsPerClient),
+		handshakes:  rate.NewLimiter(cfg.HandshakeRate, handshakeBurst),
 		silentSlots: make(chan struct{}, cfg.MaxSilent),
 		serverSlots: make(chan struct{}, cfg.MaxSilent),
 		raft:        newConnQueue(cfg.Advertise),
@@ -295,6 +314,11 @@ func (m *Mux) handshakeAndRoute(ctx context.Context, c net.Conn) (*connQueue, ne
 	first, err := readFirstByte(c)
 	if err != nil {
 		return nil, nil, err
+	}
+	if !m.handshakes.Allow() && !m.isFromServerHost(c) {
+		if err := m.handshakes.Wait(ctx); err != nil {
+			return nil, nil, err
+		}
 	}
 	if first == firstByteTLS {
 		to, conn, err := m.handshakeTLSAndRoute(ctx, &unreadConn{Conn: c, first: first, unread: true})

@@ -207,6 +207,38 @@ func TestServersConnectBesideSilentConnections(t *testing.T) {
 	in.Close()
 }
 
+// TestServersAreExemptFromTheHandshakeRate uses up the burst of a mux that then admits no handshake for hours.
+func TestServersAreExemptFromTheHandshakeRate(t *testing.T) {
+	var server atomic.Value
+	server.Store("192.0.2.1:8300")
+	lookups := make(chan struct{}, 2)
+	m, _ := startMux(t, MuxConfig{HandshakeRate: 1e-4, Servers: func() []string {
+		defer func() { lookups <- struct{}{} }()
+		return []string{server.Load().(string)}
+	}})
+	addr := m.cfg.Listener.Addr().String()
+	connect := func() net.Conn {
+		c := mustDial(t, addr)
+		c.Write([]byte{firstByteRaft})
+		return c
+	}
+	wantAccepted := func(c net.Conn) {
+		t.Helper()
+		in, err := m.raft.Accept()
+		if err != nil || in.RemoteAddr().String() != c.LocalAddr().String() {
+			t.Fatalf("accepted %v, %v, want the connection from %v", in, err, c.LocalAddr())
+		}
+		in.Close()
+	}
+	for range handshakeBurst {
+		wantAccepted(connect())
+	}
+	connect()
+	<-lookups // it is waiting for its turn
+	server.Store(addr)
+	wantAccepted(connect())
+}
+
 func TestStopClosesConnectionsThatWereNotAccepted(t *testing.T) {
 	handedOver := make(signalCounter)
 	m, stop := startMux(t, MuxConfig{Metrics: MuxMetrics{Raft: handedOver}})
