@@ -18,7 +18,12 @@ func (a *Agent) initTLS(rt *config.Runtime) (err error) {
 // initRPCPool creates the pool of connections to servers.
 func (a *Agent) initRPCPool(rt *config.Runtime) error {
 	dial := a.rpcDialer(rt)
+	var members func() int // servers reconnect to each other without delay
+	if !rt.Server {
+		members = a.lan.Size
+	}
 	a.pool = rpc.NewPool(rpc.PoolConfig{
+		Members:         members,
 		Dial:            a.tls.Dialer(tlsconf.ProtocolRPC, dial),
 		Identity:        a.rpcIdentity(),
 		MaxRequestBytes: maxRPCRequestBytes(rt),

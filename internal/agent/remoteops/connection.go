@@ -66,7 +66,7 @@ func (a *API) maintainServerConn(ctx context.Context) {
 			warnings.Do(func() { a.cfg.Logger.Warn("server rejected the remote operations connection", logging.KeyError, err) })
 		}
 		a.cfg.Logger.Debug("remote operations connection is down", logging.KeyError, err)
-		backoff.Sleep(ctx, retry.Next())
+		backoff.Sleep(ctx, retry.Next()+rpc.RedialDelay(a.cfg.Gossip.Size()))
 	}
 }
 

@@ -26,6 +26,7 @@ import (
 type Gossip interface {
 	Members() []gossip.Member
 	LocalMember() gossip.Member
+	Size() int
 }
 
 // Logs provides the log stream of the agent.

@@ -79,6 +79,7 @@ type localGossip struct {
 	self gossip.Member
 }
 
+func (localGossip) Size() int                    { return 1 }
 func (l localGossip) LocalMember() gossip.Member { return l.self }
 
 // newMember returns the member of a server s1, s2 … or a client agent.

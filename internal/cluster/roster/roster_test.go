@@ -412,3 +412,19 @@ func TestLegacyDescription(t *testing.T) {
 		})
 	}
 }
+
+// TestClientsOfALargeClusterRetryProbesSlowly counts the probes, each a new connection, of a server that is down.
+func TestClientsOfALargeClusterRetryProbesSlowly(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := startRoster(t, false)
+		w.withLock(func() { w.running = nil })
+		w.setGossipMembers(append(make([]gossip.Member, 5000), withStatus(gossip.StatusFailed, serverMember(2)))...)
+		w.withLock(func() { w.probes = 0 })
+		time.Sleep(14 * time.Second) // the first probe is due after 2.5 s
+		w.withLock(func() {
+			if w.probes < 1 || w.probes > 3 {
+				t.Errorf("got %d probes, want 1 to 3", w.probes)
+			}
+		})
+	})
+}

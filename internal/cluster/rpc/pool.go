@@ -51,7 +51,10 @@ type PoolConfig struct {
 	// OtherCluster, if set, is called when the server at addr rejects a connection because it
 	// belongs to another cluster. It must not block.
 	OtherCluster func(addr string)
-	Metrics      PoolMetrics
+	// Members returns the size of the cluster, which determines how often a server is dialed; see [RedialDelay]. It
+	// must not block. Nil means a small cluster, and is right for servers.
+	Members func() int
+	Metrics PoolMetrics
 	// ConnsPerServer is the number of HTTP/2 connections to one address; zero means 1.
 	ConnsPerServer int
 	// MaxResponseBytes bounds one response; zero means 256 MiB, because lists have no other limit.
@@ -72,6 +75,9 @@ func (c PoolConfig) withDefaults() PoolConfig {
 			var d net.Dialer
 			return d.DialContext(ctx, "tcp", addr)
 		}
+	}
+	if c.Members == nil {
+		c.Members = func() int { return 1 }
 	}
 	if c.ConnsPerServer == 0 {
 		c.ConnsPerServer = 1
@@ -97,8 +103,9 @@ func (c PoolConfig) withDefaults() PoolConfig {
 // Pool holds the connections to other servers. It opens them when they are first used. It is safe for concurrent use.
 // Close it after the last call.
 type Pool struct {
-	cfg     PoolConfig
-	options []grpc.DialOption
+	cfg           PoolConfig
+	options       []grpc.DialOption
+	priorityUntil atomic.Int64 // see redialLimiter
 
 	mu        sync.RWMutex
 	closed    bool
@@ -180,16 +187,18 @@ func (fixedIdentity) AdmitPeer(identity.Peer, bool) error { return nil }
 // AdmitLegacyPeer implements Identity.
 func (fixedIdentity) AdmitLegacyPeer(bool) error { return nil }
 
+// dial opens a connection for gRPC.
+func (p *Pool) dial(ctx context.Context, addr string) (net.Conn, error) {
+	conn, err := dialWithHello(ctx, p.cfg.Dial, p.cfg.Identity, firstByteGRPC, "", addr)
+	if rejected, ok := errors.AsType[*RejectedError](err); ok && rejected.OtherCluster && p.cfg.OtherCluster != nil {
+		p.cfg.OtherCluster(addr)
+	}
+	return conn, err
+}
+
 func dialOptions(cfg PoolConfig) []grpc.DialOption {
 	return []grpc.DialOption{
 		grpc.WithTransportCredentials(insecure.NewCredentials()),
-		grpc.WithContextDialer(func(ctx context.Context, addr string) (net.Conn, error) {
-			conn, err := dialWithHello(ctx, cfg.Dial, cfg.Identity, firstByteGRPC, "", addr)
-			if rejected, ok := errors.AsType[*RejectedError](err); ok && rejected.OtherCluster && cfg.OtherCluster != nil {
-				cfg.OtherCluster(addr)
-			}
-			return conn, err
-		}),
 		grpc.WithDefaultCallOptions(
 			grpc.ForceCodecV2(newCodec()),
 			grpc.MaxCallRecvMsgSize(cfg.MaxResponseBytes),
@@ -241,7 +250,9 @@ func (p *Pool) getOrCreateConns(addr string) (*serverConns, error) {
 	}
 	s := &serverConns{}
 	for range p.cfg.ConnsPerServer {
-		cc, err := grpc.NewClient("passthrough:///"+addr, p.options...)
+		limiter := &redialLimiter{dial: p.dial, members: p.cfg.Members, priorityUntil: &p.priorityUntil}
+		options := append(slices.Clip(p.options), grpc.WithContextDialer(limiter.dialUnlessDelayed))
+		cc, err := grpc.NewClient("passthrough:///"+addr, options...)
 		if err != nil {
 			return nil, errors.Join(failure.Newf(failure.Unavailable, "connect to %s: %w", addr, err), s.close())
 		}

@@ -234,8 +234,17 @@ func (f *Forwarder) Forward(ctx context.Context, _ httpapi.Placement, dc string,
 	return f.sendToLeader(ctx, leader, addr, req)
 }
 
+// An agent whose clients renew sessions reconnects before the others, for renewalPriority after each attempt.
+const (
+	renewSessionPath = "/v1/session/renew/"
+	renewalPriority  = time.Minute
+)
+
 // sendViaLocalDCServer sends req, which targets datacenter dc, to any server in the local datacenter.
 func (f *Forwarder) sendViaLocalDCServer(ctx context.Context, dc string, req *httpapi.WireRequest) (*httpapi.WireResponse, error) {
+	if strings.HasPrefix(req.Path, renewSessionPath) {
+		f.cfg.Pool.Prioritize(renewalPriority)
+	}
 	server, err := f.router.Pick("")
 	if err != nil {
 		return nil, f.noServersError(ctx)

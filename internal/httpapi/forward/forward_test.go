@@ -221,3 +221,28 @@ func TestServerForwards(t *testing.T) {
 		})
 	}
 }
+
+// TestAgentWithSessionsReconnectsFirst counts the dials of an agent in a large cluster whose servers are down.
+func TestAgentWithSessionsReconnectsFirst(t *testing.T) {
+	for path, fast := range map[string]bool{"/v1/session/renew/a": true, "/v1/kv/a": false} {
+		synctest.Test(t, func(t *testing.T) {
+			var dials atomic.Int64
+			pool := rpc.NewPool(rpc.PoolConfig{
+				Members: func() int { return 5000 },
+				Dial: func(context.Context, string) (net.Conn, error) {
+					dials.Add(1)
+					return nil, net.ErrClosed
+				},
+			})
+			defer pool.Close()
+			f := New(Config{Datacenter: "dc1", Sources: []routing.Source{&threeServers{}}, Pool: pool})
+			go func() { _ = f.Run(t.Context(), func() {}) }() // returns nil
+			synctest.Wait()
+			_, err := f.Forward(t.Context(), httpapi.Leader, "", &httpapi.WireRequest{Method: "PUT", Path: path})
+			time.Sleep(30 * time.Second)
+			if got := dials.Load(); got > 20 != fast || !failure.Is(err, failure.Unavailable) {
+				t.Errorf("%s: %d dials in 30 s after %v, want more than 20: %t", path, got, err, fast)
+			}
+		})
+	}
+}
