@@ -200,6 +200,14 @@ func (r *RetryJoin) joinWithBackoff(ctx context.Context, rejoin bool) error {
 	r.log.Info("joining gossip pool", "pool", r.pool.Kind().String(), "addresses", formatTruncatedList(names, ","))
 	r.publishProgress(JoinProgress{State: JoinTrying})
 	start, delay := time.Now(), min(firstRetry, r.cfg.Interval)
+	if rejoin && !r.pool.cfg.Identity.Server {
+		// All client agents lose their servers together, and the first one that finds them tells the others.
+		spread := time.Duration(r.pool.Size()) * pushPullDelayPerMember
+		if !backoff.Sleep(ctx, rand.N(spread+1)) {
+			return ctx.Err()
+		}
+		delay = min(max(delay, spread), r.cfg.Interval)
+	}
 	for attempt := 1; ; attempt++ {
 		done := r.pool.joiner.trackActiveJoin()
 		targets, report, err := r.joinAddrsElseSources(ctx, slices.Concat(addrs, sampleAddrs(previous, maxPreviousPerAttempt)))
