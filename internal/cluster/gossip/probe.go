@@ -117,7 +117,7 @@ func (p *Pool) IsAgentListening(ctx context.Context, name, host string) bool {
 	var responds atomic.Bool
 	for addrPort := range addrs {
 		wg.Go(func() {
-			if checkTCPConnect(ctx, s.transport, addrPort) == nil && !p.hasOtherMemberAt(name, addrPort) {
+			if checkTCPConnect(ctx, s.transport, addrPort) == nil && !hasOtherMemberAt(s.serf, name, addrPort) {
 				responds.Store(true)
 			}
 		})
@@ -126,10 +126,12 @@ func (p *Pool) IsAgentListening(ctx context.Context, name, host string) bool {
 	return responds.Load()
 }
 
-func (p *Pool) hasOtherMemberAt(exceptName string, addrPort netip.AddrPort) bool {
-	host := addrPort.Addr().String()
-	return slices.ContainsFunc(p.members.sortedMembers(), func(m Member) bool {
-		return m.Status == StatusAlive && m.Port == addrPort.Port() && m.Addr == host && !strings.EqualFold(m.Name, exceptName)
+// hasOtherMemberAt neither converts nor sorts the members: after a restart, a leader calls it for thousands of nodes.
+func hasOtherMemberAt(s *serf.Serf, exceptName string, addrPort netip.AddrPort) bool {
+	ip := net.IP(addrPort.Addr().AsSlice())
+	return slices.ContainsFunc(s.Members(), func(m serf.Member) bool {
+		return m.Status == serf.StatusAlive && m.Port == addrPort.Port() && m.Addr.Equal(ip) &&
+			!strings.EqualFold(m.Name, exceptName)
 	})
 }
 
