@@ -21,8 +21,8 @@ func shortenKey(key []byte) []byte {
 	return slices.Concat(key[:maxPlainKeyBytes], sum[:])
 }
 
-// GroupIndex returns an index with one [Group] for each distinct result of keyOf. It can only be listed as a whole. The
-// groups are sorted by the first kilobyte of their keys.
+// GroupIndex returns an index with one [Group] for each distinct result of keyOf. The groups are sorted by the first
+// kilobyte of their keys. [Txn.Get] accepts a key prefix, of which it ignores anything after that kilobyte.
 func GroupIndex[Row any](name string, keyOf func(*Row) []byte) *IndexSchema {
 	return &IndexSchema{Name: name, Grouped: true, Indexer: groupIndexer[Row](keyOf)}
 }
@@ -38,9 +38,14 @@ func (keyOf groupIndexer[Row]) FromObject(raw any) (bool, []byte, error) {
 	return true, shortenKey(keyOf(row)), nil
 }
 
-// FromArgs implements tables.Indexer.
+// FromArgs implements tables.Indexer; it takes one string.
 func (groupIndexer[Row]) FromArgs(args ...any) ([]byte, error) {
-	return nil, fmt.Errorf("the index takes no arguments, got %v", args)
+	if len(args) == 1 {
+		if prefix, ok := args[0].(string); ok {
+			return []byte(prefix[:min(len(prefix), maxPlainKeyBytes)]), nil
+		}
+	}
+	return nil, fmt.Errorf("the index takes one string, got %v", args)
 }
 
 // ValueIndex returns an index in which [Txn.Get] finds the rows that have a value, sorted by the first kilobyte of their
