@@ -17,6 +17,13 @@ type ServiceSummary struct {
 	Maintenance int // number of critical instances in maintenance mode
 }
 
+// AddressOwner is the owner of an IP address: a node or, if no node has it, a service. The zero value means that there is
+// none.
+type AddressOwner struct {
+	Node    string `json:",omitempty"`
+	Service string `json:",omitempty"`
+}
+
 // CriticalCheck is a critical check with the time at which it became critical.
 type CriticalCheck struct {
 	Node        string

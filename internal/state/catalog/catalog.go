@@ -49,8 +49,9 @@ const (
 	byInstance    = "instance"    // checks by service instance
 	byMeta        = "meta"        // nodes by each of their metadata pairs
 	byAddress     = "address"     // nodes by address
+	byIP          = "ip"          // nodes and services by IP address
 	byGroup       = "group"       // groups of services; see ServiceGroup
-	byFailure     = "failure"     // checks that are not passing, by failureClass
+	byFailure     = "failure"     // checks that are not passing, by failureIndexValues
 	bySerfHealth  = "serf"        // serfHealth checks by node
 )
 

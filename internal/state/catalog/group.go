@@ -8,6 +8,7 @@ import (
 	"iter"
 	"slices"
 	"strconv"
+	"strings"
 
 	"github.com/ctl-sh/ctl/internal/state/query"
 	"github.com/ctl-sh/ctl/internal/state/store"
@@ -77,10 +78,12 @@ func cutUpstreamName(proxy []byte) (quoted, rest []byte) {
 	return nil, nil
 }
 
-// GroupKey returns a key that is equal for the instances in one [ServiceGroup]. It begins with the service's name.
+// GroupKey returns a key that is equal for the instances in one [ServiceGroup]. It begins with the service's name in
+// lower case.
 func (s *Service) GroupKey() []byte {
-	key := append(append(make([]byte, 0, 64), s.Service...), 0)
+	key := append(append(make([]byte, 0, 96), strings.ToLower(s.Service)...), 0)
 	add := func(text string) { key = append(binary.AppendUvarint(key, uint64(len(text))), text...) }
+	add(s.Service)
 	add(s.Kind)
 	add(s.MeshServiceName())
 	add(strconv.FormatBool(s.ConnectNative))
@@ -113,6 +116,22 @@ func ServiceGroups(ws store.WatchSet, tx *store.Txn) ([]ServiceGroup, query.Resu
 		groups = append(groups, ServiceGroup{sample: g.Row.(*Service), Instances: g.Count})
 	}
 	return groups, query.Result{Index: store.MaxIndex(tx, TableServices), Found: true}, nil
+}
+
+// groupsOfService returns the groups of the service whose name in lower case is name.
+func groupsOfService(tx *store.Txn, name string) ([]ServiceGroup, error) {
+	it, err := tx.Get(TableServices, byGroup, name+"\x00")
+	if err != nil {
+		return nil, fmt.Errorf("list groups of %s: %w", name, err)
+	}
+	var groups []ServiceGroup
+	for row := it.Next(); row != nil; row = it.Next() {
+		g := row.(*store.Group)
+		if s := g.Row.(*Service); strings.ToLower(s.Service) == name { // very long names share their prefix
+			groups = append(groups, ServiceGroup{sample: s, Instances: g.Count})
+		}
+	}
+	return groups, nil
 }
 
 // ServiceNames returns the distinct results of nameOf for all groups, sorted and without "". It watches like

@@ -2,6 +2,7 @@ package catalog
 
 import (
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 
@@ -39,21 +40,16 @@ func statusSeverity(status string) int {
 // maintenanceSeverity is higher than the severity of any status.
 const maintenanceSeverity = 3
 
-// checkSeverity returns the severity that a check contributes to its instance.
+// checkSeverity returns the severity that a check contributes to its instance; 0 for nil.
 func checkSeverity(c *Check) int {
+	if c == nil {
+		return 0
+	}
 	b := statusSeverity(c.Status)
 	if b > 0 && c.IsMaintenance() {
 		return maintenanceSeverity
 	}
 	return b
-}
-
-func worstSeverity(checks []*Check) int {
-	worst := 0
-	for _, c := range checks {
-		worst = max(worst, checkSeverity(c))
-	}
-	return worst
 }
 
 // ServiceSummary is a service with the number of its instances by state.
@@ -75,91 +71,204 @@ type ServiceSummary struct {
 	worstNodeSeverity int
 }
 
-// countInstance counts an instance, given the worst severity of all its checks and of its node's checks.
-func (s *ServiceSummary) countInstance(instance *Service, severity, nodeSeverity int) {
+// addGroup counts the instances in g as passing. first is the service's first instance, by node.
+func (s *ServiceSummary) addGroup(first *Service, g ServiceGroup) {
 	if s.Instances == 0 {
-		s.Name, s.Kind, s.ProxyFor = instance.Service, instance.Kind, instance.Destination
+		s.Name, s.Kind, s.ProxyFor = first.Service, first.Kind, first.Destination
 	}
-	if instance.Kind != api.KindConnectProxy || !strings.EqualFold(instance.Destination, s.ProxyFor) {
+	if g.Kind() != api.KindConnectProxy || !strings.EqualFold(g.MeshServiceName(), s.ProxyFor) {
 		s.ProxyFor = ""
 	}
-	s.Instances++
-	s.Counts.countBySeverity(severity)
-	if severity == maintenanceSeverity {
-		s.Maintenance++
-	}
-	if nodeSeverity < maintenanceSeverity && (nodeSeverity > s.worstNodeSeverity || nodeSeverity > 0 && nodeSeverity == s.worstNodeSeverity && instance.Node < s.FailingNode) {
-		s.worstNodeSeverity, s.FailingNode = nodeSeverity, instance.Node
-	}
-	for _, tag := range instance.Tags {
+	s.Instances += g.Instances
+	s.Passing += g.Instances
+	for _, tag := range g.Tags() {
 		if i, ok := slices.BinarySearch(s.Tags, tag); !ok {
 			s.Tags = slices.Insert(s.Tags, i, tag)
 		}
 	}
 }
 
-// SummarizeService returns the summary of a service, ignoring case, or nil if it has no instances.
-func SummarizeService(tx *store.Txn, service string) (*ServiceSummary, error) {
-	healths, err := InstanceHealths(tx, Target{Service: service})
-	if err != nil || len(healths) == 0 {
-		return nil, err
+// recountInstance moves an instance on node from the passing ones to those with its state, given the worst severity of
+// its own checks and of the node's.
+func (s *ServiceSummary) recountInstance(node string, ownSeverity, nodeSeverity int) {
+	severity := max(ownSeverity, nodeSeverity)
+	s.Passing--
+	s.Counts.countBySeverity(severity)
+	if severity == maintenanceSeverity {
+		s.Maintenance++
 	}
-	var s ServiceSummary
-	for _, h := range healths {
-		nodeSeverity := 0
-		for _, c := range h.Checks {
-			if c.ServiceID == "" {
-				nodeSeverity = max(nodeSeverity, checkSeverity(c))
-			}
-		}
-		s.countInstance(h.Service, worstSeverity(h.Checks), nodeSeverity)
+	if nodeSeverity == 0 || nodeSeverity == maintenanceSeverity {
+		return
 	}
-	return &s, nil
+	if nodeSeverity > s.worstNodeSeverity || nodeSeverity == s.worstNodeSeverity && node < s.FailingNode {
+		s.worstNodeSeverity, s.FailingNode = nodeSeverity, node
+	}
 }
 
-// ForEachServiceSummary calls visit with the summary of every service, sorted by name ignoring case, until
-// visit fails. It counts only instances for which keep returns true; nil counts all. It reads every
-// row once. It adds to ws, which may be nil, the channels that signal a change of a summary.
-func ForEachServiceSummary(ws store.WatchSet, tx *store.Txn, keep func(*Service) bool, visit func(*ServiceSummary) error) error {
-	checks, err := listRows[Check](ws, tx, TableChecks)
-	if err != nil {
-		return err
-	}
-	type on struct{ node, service string }
-	worst := make(map[on]int, len(checks))
+// checkOwner identifies the instance that a check belongs to, or the node if serviceID is "". node is in lower case.
+type checkOwner struct{ node, serviceID string }
+
+// worstCheckByOwner returns the most severe of the checks of each instance and node.
+func worstCheckByOwner(checks []*Check) map[checkOwner]*Check {
+	worst := make(map[checkOwner]*Check, len(checks))
 	for _, c := range checks {
-		if b := checkSeverity(c); b > 0 {
-			key := on{strings.ToLower(c.Node), c.ServiceID}
-			worst[key] = max(worst[key], b)
+		owner := checkOwner{strings.ToLower(c.Node), c.ServiceID}
+		if checkSeverity(c) > checkSeverity(worst[owner]) {
+			worst[owner] = c
 		}
+	}
+	return worst
+}
+
+// summarySet holds service summaries by name in lower case.
+type summarySet map[string]*ServiceSummary
+
+// summarizeGroups returns the summaries of the services in groups, with all instances counted as passing.
+func summarizeGroups(tx *store.Txn, groups []ServiceGroup) (summarySet, error) {
+	all := make(summarySet, len(groups))
+	for _, g := range groups {
+		name := strings.ToLower(g.Name())
+		var first *Service
+		if all[name] == nil {
+			var err error
+			if first, err = FirstInstance(tx, Target{Service: name}, func(*Service) bool { return true }); err != nil {
+				return nil, err
+			}
+			all[name] = &ServiceSummary{}
+		}
+		all[name].addGroup(first, g)
+	}
+	return all, nil
+}
+
+// recountFailingInstances recounts the instances that are affected by the failing checks. It ignores other services.
+func (all summarySet) recountFailingInstances(tx *store.Txn, failing []*Check) error {
+	worst := worstCheckByOwner(failing)
+	for owner, c := range worst {
+		if owner.serviceID != "" {
+			s := all[strings.ToLower(c.ServiceName)]
+			if s != nil && worst[checkOwner{node: owner.node}] == nil { // otherwise it is counted with its node
+				s.recountInstance(c.Node, checkSeverity(c), 0)
+			}
+			continue
+		}
+		instances, err := ServicesOnNode(tx, owner.node)
+		if err != nil {
+			return err
+		}
+		for _, in := range instances {
+			if s := all[strings.ToLower(in.Service)]; s != nil {
+				s.recountInstance(in.Node, checkSeverity(worst[checkOwner{owner.node, in.ID}]), checkSeverity(c))
+			}
+		}
+	}
+	return nil
+}
+
+func (all summarySet) sorted() []*ServiceSummary {
+	list := make([]*ServiceSummary, 0, len(all))
+	for _, name := range slices.Sorted(maps.Keys(all)) {
+		list = append(list, all[name])
+	}
+	return list
+}
+
+// SummarizeService returns the summary of a service, ignoring case, or nil if it has no instances. Its cost depends on
+// the number of failing checks, not of instances.
+func SummarizeService(tx *store.Txn, service string) (*ServiceSummary, error) {
+	service = strings.ToLower(service)
+	groups, err := groupsOfService(tx, service)
+	if err != nil || len(groups) == 0 {
+		return nil, err
+	}
+	all, err := summarizeGroups(tx, groups)
+	if err != nil {
+		return nil, err
+	}
+	failing, err := failingChecksAffecting(tx, service, all[service].Instances)
+	if err != nil {
+		return nil, err
+	}
+	return all[service], all.recountFailingInstances(tx, failing)
+}
+
+// failingChecksAffecting returns the failing checks of a service's instances and of their nodes, and possibly those of
+// other nodes. service is in lower case.
+func failingChecksAffecting(tx *store.Txn, service string, instances int) ([]*Check, error) {
+	own, err := tx.Get(TableChecks, byFailure, failingServiceValue(service))
+	if err != nil {
+		return nil, fmt.Errorf("list failing checks of %s: %w", service, err)
+	}
+	ofNodes, err := tx.Get(TableChecks, byFailure, failingNodeValue)
+	if err != nil {
+		return nil, fmt.Errorf("list failing node checks: %w", err)
+	}
+	checks := store.Collect[Check](own)
+	ownCount := len(checks)
+	for range instances + 1 {
+		row := ofNodes.Next()
+		if row == nil {
+			return checks, nil
+		}
+		checks = append(checks, row.(*Check))
+	}
+	// The service has fewer instances than there are failing node checks, so reading its own nodes is cheaper.
+	checks = checks[:ownCount]
+	services, err := listRowsByIndex[Service](tx, TableServices, byName, service)
+	for _, s := range services {
+		nodeChecks, err := instanceOrNodeChecks(tx, s.Node, "")
+		if err != nil {
+			return nil, err
+		}
+		checks = append(checks, nodeChecks...)
+	}
+	return checks, err
+}
+
+// SummarizeServices returns the summaries of all services, sorted by name ignoring case. Its cost depends on the numbers
+// of services and failing checks, not of instances.
+func SummarizeServices(tx *store.Txn) ([]*ServiceSummary, error) {
+	groups, _, err := ServiceGroups(nil, tx)
+	if err != nil {
+		return nil, err
+	}
+	all, err := summarizeGroups(tx, groups)
+	if err != nil {
+		return nil, err
+	}
+	failing, err := FailingChecks(tx)
+	if err != nil {
+		return nil, err
+	}
+	return all.sorted(), all.recountFailingInstances(tx, failing)
+}
+
+// SummarizeInstances is like SummarizeServices, but counts only the instances for which keep returns true. It reads every
+// instance.
+func SummarizeInstances(tx *store.Txn, keep func(*Service) bool) ([]*ServiceSummary, error) {
+	failing, err := FailingChecks(tx)
+	if err != nil {
+		return nil, err
 	}
 	it, err := tx.Get(TableServices, byName)
 	if err != nil {
-		return fmt.Errorf("list %s by name: %w", TableServices, err)
+		return nil, fmt.Errorf("list %s by name: %w", TableServices, err)
 	}
-	ws.Add(it.WatchCh())
-	var s *ServiceSummary
+	worst := worstCheckByOwner(failing)
+	var list []*ServiceSummary
 	for row := it.Next(); row != nil; row = it.Next() {
-		instance := row.(*Service)
-		if keep != nil && !keep(instance) {
+		in := row.(*Service)
+		if !keep(in) {
 			continue
 		}
-		if s != nil && !strings.EqualFold(s.Name, instance.Service) {
-			if err := visit(s); err != nil {
-				return err
-			}
-			s = nil
+		if len(list) == 0 || !strings.EqualFold(list[len(list)-1].Name, in.Service) {
+			list = append(list, &ServiceSummary{})
 		}
-		if s == nil {
-			s = &ServiceSummary{}
-		}
-		node := strings.ToLower(instance.Node)
-		s.countInstance(instance, max(worst[on{node, ""}], worst[on{node, instance.ID}]), worst[on{node, ""}])
+		s, node := list[len(list)-1], strings.ToLower(in.Node)
+		s.addGroup(in, in.Group())
+		s.recountInstance(in.Node, checkSeverity(worst[checkOwner{node, in.ID}]), checkSeverity(worst[checkOwner{node: node}]))
 	}
-	if s != nil {
-		return visit(s)
-	}
-	return nil
+	return list, nil
 }
 
 // IsMaintenance reports whether c is the maintenance mode check of its node or service. The maintenance reason is in

@@ -16,6 +16,7 @@ func catalogTables() []store.Table {
 				primaryIndex(store.FoldKey(func(n *Node) string { return n.Node })),
 				&store.IndexSchema{Name: byNodeID, Unique: true, AllowMissing: true, Indexer: store.FoldKey(func(n *Node) string { return n.ID })},
 				store.ValueIndex(byMeta, metaIndexValues, nodeKey),
+				store.ValueIndex(byIP, func(n *Node) []string { return ipIndexValues(n.Address) }, nodeKey),
 				store.ValueIndex(byAddress, func(n *Node) []string { return []string{n.Address} }, nodeKey),
 			),
 			New: func() codec.Message { return new(Node) },
@@ -32,6 +33,9 @@ func catalogTables() []store.Table {
 					return s.Kind, nodeScopedKey(s.Node, s.ID)
 				}),
 				store.GroupIndex(byGroup, (*Service).GroupKey),
+				store.ValueIndex(byIP,
+					func(s *Service) []string { return ipIndexValues(s.Address) },
+					func(s *Service) string { return nodeScopedKey(s.Node, s.ID) }),
 			),
 			New: func() codec.Message { return new(Service) },
 		},
@@ -42,12 +46,7 @@ func catalogTables() []store.Table {
 				&store.IndexSchema{Name: byInstance, Unique: true, Indexer: store.PairKey(func(c *Check) (string, string) {
 					return nodeScopedKey(c.Node, c.ServiceID), c.CheckID
 				}, false)},
-				store.ValueIndex(byFailure, func(c *Check) []string {
-					if c.Status == api.Passing {
-						return nil
-					}
-					return []string{failureClass(c.Status)}
-				}, func(c *Check) string { return nodeScopedKey(c.Node, c.CheckID) }),
+				store.ValueIndex(byFailure, failureIndexValues, func(c *Check) string { return nodeScopedKey(c.Node, c.CheckID) }),
 				&store.IndexSchema{Name: bySerfHealth, Unique: true, AllowMissing: true, Indexer: store.FoldKey(func(c *Check) string {
 					if c.CheckID != api.SerfHealthCheckID {
 						return ""
@@ -69,6 +68,23 @@ func catalogTables() []store.Table {
 }
 
 func nodeKey(n *Node) string { return strings.ToLower(n.Node) }
+
+// failureIndexValues returns the values of a check in the index byFailure: its class and its owner.
+func failureIndexValues(c *Check) []string {
+	switch {
+	case c.Status == api.Passing:
+		return nil
+	case c.ServiceID == "":
+		return []string{failureClass(c.Status), failingNodeValue}
+	}
+	return []string{failureClass(c.Status), failingServiceValue(c.ServiceName)}
+}
+
+// failingNodeValue is the value of all node checks in the index byFailure.
+const failingNodeValue = "node"
+
+// failingServiceValue returns the value of a service's checks in the index byFailure.
+func failingServiceValue(service string) string { return "service/" + strings.ToLower(service) }
 
 // failureClasses are the results of failureClass.
 var failureClasses = []string{api.Critical, api.Warning, ""}

@@ -102,6 +102,8 @@ func (a *catalogAPI) routes() []httpapi.Route {
 		httpapi.Route{Method: http.MethodGet, Pattern: "/v1/ctl/member/{node}", Where: httpapi.Leader, Handle: a.handleGetGossipMember},
 		httpapi.Route{Method: http.MethodGet, Pattern: "/v1/ctl/mesh-gateways", Where: httpapi.Server, Consistency: true, Discovery: true, Handle: a.handleGetMeshGatewayHealth},
 		httpapi.Route{Method: http.MethodGet, Pattern: "/v1/ctl/services", Where: httpapi.Server, Consistency: true, Discovery: true, Handle: a.handleListServiceSummaries},
+		httpapi.Route{Method: http.MethodGet, Pattern: "/v1/ctl/health", Where: httpapi.Server, Consistency: true, Discovery: true, Handle: a.handleGetCatalogHealth},
+		httpapi.Route{Method: http.MethodGet, Pattern: "/v1/ctl/address", Where: httpapi.Server, Handle: a.handleGetAddressOwner},
 		httpapi.Route{Method: http.MethodGet, Pattern: "/v1/ctl/visibility", Where: httpapi.Server, Handle: a.handleGetACLVisibility},
 		httpapi.Route{Method: http.MethodGet, Pattern: "/v1/ctl/critical", Where: httpapi.Server, Handle: a.handleListCriticalChecks},
 		httpapi.Route{Method: http.MethodPut, Pattern: "/v1/ctl/catalog", Where: httpapi.Leader, Permissions: writes, Handle: a.handleApplyBatch},

@@ -1,9 +1,14 @@
 package catalogapi_test
 
 import (
+	"encoding/json"
+	"fmt"
 	"net/http"
 	"testing"
 
+	"github.com/ctl-sh/ctl/internal/api"
+	"github.com/ctl-sh/ctl/internal/state/acl/authz"
+	"github.com/ctl-sh/ctl/internal/state/acl/rules/rulestest"
 	"github.com/ctl-sh/ctl/internal/state/catalog"
 )
 
@@ -48,5 +53,38 @@ func TestSummaries(t *testing.T) {
 	}
 	if w := doRequest(mux, http.MethodGet, "/v1/ctl/services?token=secret&filter=Health==1", ""); w.Code != http.StatusInternalServerError {
 		t.Errorf("a filter of what is not there: %d %s", w.Code, w.Body)
+	}
+}
+
+func TestCatalogHealth(t *testing.T) {
+	a, _ := newWritableSetup(t)
+	mustRegister(t, newMux(t, a),
+		`{"Node":"n1","Address":"10.0.0.1","Service":{"Service":"web"},"Checks":[{"CheckID":"up","Status":"passing"},{"CheckID":"tcp","ServiceID":"web","Status":"warning"}]}`,
+		`{"Node":"n1","SkipNodeUpdate":true,"Service":{"Service":"api"},"Check":{"CheckID":"api","ServiceID":"api","Status":"passing"}}`,
+		`{"Node":"n2","Address":"10.0.0.2","Service":{"Service":"db"},"Check":{"CheckID":"up","Status":"critical"}}`)
+	for _, c := range []struct {
+		name     string
+		token    authz.Resolver
+		want     string
+		filtered bool
+	}{
+		{"everything", a.Authz, "{3 4 [{db} {web}] [{n1 tcp} {n2 up}]}", false},
+		{"one service on one node", singleReadAuthorizer{node: "n1", service: "web"}, "{1 2 [{web}] [{n1 tcp}]}", true},
+		{"one node", singleReadAuthorizer{node: "n2"}, "{0 1 [] [{n2 up}]}", true},
+		{"a service on hidden nodes", singleReadAuthorizer{service: "web"}, "{0 0 [] []}", true},
+		{"all nodes and one service", &rulestest.Policy{Rules: `node_prefix "" { policy = "read" } service "db" { policy = "read" }`}, "{1 2 [{db}] [{n2 up}]}", true},
+	} {
+		a.Authz = c.token
+		w := doRequest(newMux(t, a), http.MethodGet, "/v1/ctl/health?token=secret", "")
+		var got struct {
+			Services, Checks   int
+			NotPassingServices []struct{ Name string }
+			NotPassingChecks   []struct{ Node, CheckID string }
+		}
+		err := json.Unmarshal(w.Body.Bytes(), &got)
+		filtered, index := w.Header().Get(api.FilteredHeader) == "true", w.Header().Get("X-Consul-Index")
+		if err != nil || fmt.Sprint(got) != c.want || filtered != c.filtered || index != "13" {
+			t.Errorf("%s: got %v, filtered %v, index %s, %v; want %s, filtered %v, index 13", c.name, got, filtered, index, err, c.want, c.filtered)
+		}
 	}
 }

@@ -26,9 +26,9 @@ func parseTopic(name string) (stream.Topic, bool, error) {
 	case "nodes":
 		return nodesTopic(), true, nil
 	case "checks":
-		return checksTopic(name, func(*catalog.Check) bool { return true }), true, nil
+		return checksTopic(name, false), true, nil
 	case "checks:failing":
-		return checksTopic(name, func(c *catalog.Check) bool { return c.Status != api.Passing }), true, nil
+		return checksTopic(name, true), true, nil
 	}
 	kind, arg, has := strings.Cut(name, ":")
 	switch {
@@ -53,14 +53,19 @@ func (g rowACLGuard) Visible(auth authz.Authorizer) bool {
 		(g.service == "" || auth.Allow(authz.Service, g.service, authz.Read))
 }
 
+var (
+	nodeEscaper   = strings.NewReplacer("%", "%25", "/", "%2F")
+	nodeUnescaper = strings.NewReplacer("%2F", "/", "%25", "%")
+)
+
 // joinNodeAndID combines a node name and a service or check ID into one key.
 func joinNodeAndID(node, id string) string {
-	return strings.NewReplacer("%", "%25", "/", "%2F").Replace(node) + "/" + id
+	return nodeEscaper.Replace(node) + "/" + id
 }
 
 func splitNodeAndID(key string) (node, id string) {
 	node, id, _ = strings.Cut(key, "/")
-	return strings.NewReplacer("%2F", "/", "%25", "%").Replace(node), id
+	return nodeUnescaper.Replace(node), id
 }
 
 // visitChangedObjectName calls add with the name of the object of the given kind that a change to the watch index table
@@ -139,7 +144,16 @@ func servicesTopic() stream.Topic {
 			return row(s), true, nil
 		},
 		ForEachRow: func(_ context.Context, tx *store.Txn, visit func(stream.Row) error) error {
-			return catalog.ForEachServiceSummary(nil, tx, nil, func(s *catalog.ServiceSummary) error { return visit(row(s)) })
+			all, err := catalog.SummarizeServices(tx)
+			if err != nil {
+				return err
+			}
+			for _, s := range all {
+				if err := visit(row(s)); err != nil {
+					return err
+				}
+			}
+			return nil
 		},
 	}
 }
@@ -200,18 +214,6 @@ func serviceTopic(topic, serviceName string) stream.Topic {
 			Guard: rowACLGuard{node: h.Node.Node, service: h.Service.Service},
 		}
 	}
-	each := func(tx *store.Txn, visit func(*catalog.Health) error) error {
-		healths, err := catalog.InstanceHealths(tx, catalog.Target{Service: serviceName})
-		if err != nil {
-			return err
-		}
-		for i := range healths {
-			if err := visit(&healths[i]); err != nil {
-				return err
-			}
-		}
-		return nil
-	}
 	return stream.Topic{
 		Name: topic,
 		AffectedKeys: func(tx *store.Txn, c store.Change, add func(string)) error {
@@ -236,12 +238,13 @@ func serviceTopic(topic, serviceName string) stream.Topic {
 			if node == "" {
 				return nil
 			}
-			return each(tx, func(h *catalog.Health) error {
-				if strings.EqualFold(h.Node.Node, node) {
-					add(joinNodeAndID(strings.ToLower(node), h.Service.ID))
+			instances, err := catalog.ServicesOnNode(tx, node)
+			for _, s := range instances {
+				if strings.EqualFold(s.Service, serviceName) {
+					add(joinNodeAndID(strings.ToLower(node), s.ID))
 				}
-				return nil
-			})
+			}
+			return err
 		},
 		Row: func(tx *store.Txn, key string) (stream.Row, bool, error) {
 			n, id := splitNodeAndID(key)
@@ -252,7 +255,16 @@ func serviceTopic(topic, serviceName string) stream.Topic {
 			return row(h), true, nil
 		},
 		ForEachRow: func(_ context.Context, tx *store.Txn, visit func(stream.Row) error) error {
-			return each(tx, func(h *catalog.Health) error { return visit(row(h)) })
+			healths, err := catalog.InstanceHealths(tx, catalog.Target{Service: serviceName})
+			if err != nil {
+				return err
+			}
+			for i := range healths {
+				if err := visit(row(&healths[i])); err != nil {
+					return err
+				}
+			}
+			return nil
 		},
 	}
 }
@@ -401,7 +413,14 @@ func nodeTopic(topic, nodeName string) stream.Topic {
 	}
 }
 
-func checksTopic(topic string, include func(*catalog.Check) bool) stream.Topic {
+func checksTopic(topic string, onlyFailing bool) stream.Topic {
+	list := catalog.FailingChecks
+	if !onlyFailing {
+		list = func(tx *store.Txn) ([]*catalog.Check, error) {
+			all, _, err := catalog.ChecksInState(nil, tx, "any")
+			return all, err
+		}
+	}
 	rowOf := func(c *catalog.Check) stream.Row {
 		return stream.Row{Key: joinNodeAndID(strings.ToLower(c.Node), c.CheckID), Value: newCheckRow(c), Same: c, Guard: rowACLGuard{node: c.Node, service: c.ServiceName}}
 	}
@@ -418,21 +437,19 @@ func checksTopic(topic string, include func(*catalog.Check) bool) stream.Topic {
 		Row: func(tx *store.Txn, key string) (stream.Row, bool, error) {
 			n, id := splitNodeAndID(key)
 			c, err := catalog.CheckByID(tx, n, id)
-			if err != nil || c == nil || !include(c) {
+			if err != nil || c == nil || onlyFailing && c.Status == api.Passing {
 				return stream.Row{}, false, err
 			}
 			return rowOf(c), true, nil
 		},
 		ForEachRow: func(_ context.Context, tx *store.Txn, visit func(stream.Row) error) error {
-			all, _, err := catalog.ChecksInState(nil, tx, "any")
+			all, err := list(tx)
 			if err != nil {
 				return err
 			}
 			for _, c := range all {
-				if include(c) {
-					if err := visit(rowOf(c)); err != nil {
-						return err
-					}
+				if err := visit(rowOf(c)); err != nil {
+					return err
 				}
 			}
 			return nil

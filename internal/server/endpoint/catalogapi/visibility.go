@@ -70,34 +70,66 @@ func nodeVisibility(tx *store.Txn, auth authz.Authorizer, name string) (visibili
 func catalogVisibility(tx *store.Txn, auth authz.Authorizer) (visibility, error) {
 	// Neither a token that reads everything nor one that reads nothing causes a scan.
 	v := visibility{NodesHidden: authz.CanReadNone(auth, authz.Node), ServicesHidden: authz.CanReadNone(auth, authz.Service)}
-	allNodes := auth.AllowPrefix(authz.Node, "", authz.Read)
-	if !allNodes && !v.NodesHidden {
+	var readable, hidden []*catalog.Node
+	if !auth.AllowPrefix(authz.Node, "", authz.Read) && !v.NodesHidden {
 		nodes, _, err := catalog.Nodes(nil, tx)
 		if err != nil {
 			return v, err
 		}
+		for _, n := range nodes {
+			if auth.Allow(authz.Node, n.Node, authz.Read) {
+				readable = append(readable, n)
+			} else {
+				hidden = append(hidden, n)
+			}
+		}
 		// Before the first election the catalog is empty, but gossip members may be hidden.
-		v.NodesHidden = len(nodes) == 0 || slices.ContainsFunc(nodes, func(n *catalog.Node) bool {
-			return !auth.Allow(authz.Node, n.Node, authz.Read)
-		})
+		v.NodesHidden = len(nodes) == 0 || len(hidden) > 0
 	}
 	if v.ServicesHidden || !v.NodesHidden && auth.AllowPrefix(authz.Service, "", authz.Read) {
 		return v, nil
 	}
-	instances, _, err := catalog.Services(nil, tx)
-	partial := map[string]bool{} // by readable service
-	for _, s := range instances {
-		if !auth.Allow(authz.Service, s.Service, authz.Read) {
+	groups, _, err := catalog.ServiceGroups(nil, tx)
+	if err != nil {
+		return v, err
+	}
+	instances := map[string]int{} // by readable service
+	for _, g := range groups {
+		if auth.Allow(authz.Service, g.Name(), authz.Read) {
+			instances[g.Name()] += g.Instances
+		} else {
 			v.ServicesHidden = true
-		} else if v.NodesHidden {
-			partial[s.Service] = partial[s.Service] || !auth.Allow(authz.Node, s.Node, authz.Read)
 		}
 	}
-	for name, is := range partial {
-		if !is {
-			v.Complete = append(v.Complete, name)
-		}
+	if v.NodesHidden {
+		v.Complete, err = completeServices(tx, instances, readable, hidden)
 	}
-	slices.Sort(v.Complete)
 	return v, err
+}
+
+// completeServices returns, sorted, those services that have all their instances on readable nodes, given the number of
+// instances of each. It reads the instances on the shorter of the two lists of nodes.
+func completeServices(tx *store.Txn, instances map[string]int, readable, hidden []*catalog.Node) ([]string, error) {
+	nodes, countHidden := readable, len(hidden) > 0 && len(hidden) < len(readable)
+	if countHidden {
+		nodes = hidden
+	}
+	found := map[string]int{}
+	for _, n := range nodes {
+		services, err := catalog.ServicesOnNode(tx, n.Node)
+		if err != nil {
+			return nil, err
+		}
+		for _, s := range services {
+			found[s.Service]++
+		}
+	}
+	var complete []string
+	for name, total := range instances {
+		if countHidden && found[name] == 0 || !countHidden && found[name] == total {
+			complete = append(complete, name)
+		}
+	}
+	slices.Sort(complete)
+	return complete, nil
 }

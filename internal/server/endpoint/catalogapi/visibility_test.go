@@ -1,8 +1,12 @@
 package catalogapi_test
 
 import (
+	"fmt"
 	"net/http"
+	"strings"
 	"testing"
+
+	"github.com/ctl-sh/ctl/internal/state/acl/rules/rulestest"
 )
 
 func TestVisibility(t *testing.T) {
@@ -34,6 +38,27 @@ func TestVisibility(t *testing.T) {
 		a.Authz = c.token
 		if w := doRequest(newMux(t, a), http.MethodGet, "/v1/ctl/visibility?token=secret&"+c.query, ""); w.Body.String() != c.want {
 			t.Errorf("%s: got %d %s, want %s", c.name, w.Code, w.Body, c.want)
+		}
+	}
+}
+
+// TestCompleteServices hides more and more nodes, so that the instances are counted first on the hidden ones and then on
+// the readable ones.
+func TestCompleteServices(t *testing.T) {
+	a, _ := newWritableSetup(t)
+	for n := range 5 {
+		for _, service := range []string{fmt.Sprint("only", n), "everywhere"} {
+			mustRegister(t, newMux(t, a), fmt.Sprintf(`{"Node":"n%d","Address":"10.0.0.1","Service":{"Service":%q}}`, n, service))
+		}
+	}
+	rules := `node_prefix "" { policy = "read" } service_prefix "" { policy = "read" }`
+	complete := []string{`"only0"`, `"only1"`, `"only2"`, `"only3"`, `"only4"`}
+	for n := range 4 {
+		rules += fmt.Sprintf(` node "n%d" { policy = "deny" }`, n)
+		a.Authz = &rulestest.Policy{Rules: rules}
+		want := `{"NodesHidden":true,"ServicesHidden":false,"Complete":[` + strings.Join(complete[n+1:], ",") + "]}"
+		if w := doRequest(newMux(t, a), http.MethodGet, "/v1/ctl/visibility?token=secret", ""); w.Body.String() != want {
+			t.Errorf("%d hidden nodes: got %s, want %s", n+1, w.Body, want)
 		}
 	}
 }
