@@ -3,31 +3,66 @@ package cache
 import (
 	"context"
 	"maps"
+	"net/http"
 	"net/netip"
 	"net/url"
 	"slices"
+	"sync"
 	"sync/atomic"
 	"time"
 
+	"github.com/ctl-sh/ctl/internal/api"
 	"github.com/ctl-sh/ctl/internal/api/client"
 	"github.com/ctl-sh/ctl/internal/state/catalog"
 	"github.com/ctl-sh/ctl/internal/util/failure"
 )
 
 // Owner is the owner of an address: a node or, if no node has it, a service.
-type Owner struct{ Node, Service string }
+type Owner = api.AddressOwner
 
-// Maximum age of the index for addresses that it contains, and for others. New addresses must be
-// found soon, but lookups of random ones must not keep an agent with many services busy: reading
-// takes at most a tenth of the time.
+// Maximum age of a result with an owner, and of one without. New addresses must be found soon, but lookups of random ones
+// must not keep an agent with many services busy: reading the ownerIndex takes at most a tenth of the time.
 const (
 	foundTTL     = 10 * time.Second
 	missingTTL   = 50 * time.Millisecond
 	missingShare = 10
 )
 
-// ownerIndex contains the owner of each address in the local datacenter. No single blocking query covers all of them,
-// so it is read again if it is too old.
+// ownerCache contains the results of recent lookups. The zero value is empty.
+type ownerCache struct {
+	mu   sync.RWMutex
+	byIP map[netip.Addr]cachedOwner
+}
+
+type cachedOwner struct {
+	Owner
+	expires time.Time
+}
+
+func (c *ownerCache) get(ip netip.Addr) (Owner, bool) {
+	c.mu.RLock()
+	defer c.mu.RUnlock()
+	cached := c.byIP[ip]
+	return cached.Owner, time.Now().Before(cached.expires)
+}
+
+// put adds the result of a lookup that started at the given time. A cache with maxEntries is emptied first.
+func (c *ownerCache) put(ip netip.Addr, owner Owner, started time.Time, maxEntries int) {
+	ttl := foundTTL
+	if owner == (Owner{}) {
+		ttl = missingTTL
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.byIP == nil || len(c.byIP) >= maxEntries {
+		c.byIP = map[netip.Addr]cachedOwner{}
+	}
+	c.byIP[ip] = cachedOwner{owner, started.Add(ttl)}
+}
+
+// ownerIndex contains the owner of each address in the local datacenter. It is used only with servers of an older
+// version, which cannot look up an address. No single blocking query covers all addresses, so it is read again if it is
+// too old.
 type ownerIndex struct {
 	current  atomic.Pointer[ownerState]
 	building chan struct{} // holds a token while the index is being read
@@ -57,6 +92,9 @@ func (x *ownerIndex) lookupIfFresh(ip netip.Addr) (Owner, bool) {
 // some seconds old.
 func (s *Store) Owner(ctx context.Context, ip netip.Addr, o Options) (Owner, error) {
 	ip = ip.Unmap()
+	if owner, ok := s.recentOwners.get(ip); ok {
+		return owner, nil
+	}
 	if owner, ok := s.owners.lookupIfFresh(ip); ok {
 		return owner, nil
 	}
@@ -65,6 +103,31 @@ func (s *Store) Owner(ctx context.Context, ip netip.Addr, o Options) (Owner, err
 	}
 	ctx, cancel := context.WithTimeout(ctx, s.cfg.LoadTimeout)
 	defer cancel()
+	owner, err := s.loadOwner(ctx, ip)
+	if client.StatusCode(err) == http.StatusNotFound {
+		return s.loadOwnerIndex(ctx, ip)
+	}
+	return owner, err
+}
+
+// loadOwner requests the owner of ip from a server and caches it.
+func (s *Store) loadOwner(ctx context.Context, ip netip.Addr) (Owner, error) {
+	select {
+	case s.loads <- struct{}{}:
+		defer func() { <-s.loads }()
+	case <-ctx.Done():
+		return Owner{}, failure.Wrap(failure.Timeout, context.Cause(ctx))
+	}
+	started := time.Now()
+	owner, err := s.cfg.API.AddressOwner(ctx, ip, client.Options{Token: s.cfg.Token(), Stale: true})
+	if err == nil {
+		s.recentOwners.put(ip, owner, started, s.cfg.MaxEntries)
+	}
+	return owner, err
+}
+
+// loadOwnerIndex reads the ownerIndex if it is too old, and returns the owner of ip.
+func (s *Store) loadOwnerIndex(ctx context.Context, ip netip.Addr) (Owner, error) {
 	select {
 	case s.owners.building <- struct{}{}:
 		defer func() { <-s.owners.building }()

@@ -70,6 +70,8 @@ type Store struct {
 	loads  chan struct{}
 	owners ownerIndex
 
+	recentOwners ownerCache
+
 	mu      sync.RWMutex
 	entries map[key]*entry
 	pinned  int             // number of pinned entries

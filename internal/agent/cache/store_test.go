@@ -412,6 +412,41 @@ func TestNode(t *testing.T) {
 
 func TestOwner(t *testing.T) {
 	runWithStore(t, nil, func(t *testing.T, a *fakeAPI, s *Store) {
+		for _, step := range []struct {
+			name, ip, body string
+			after          time.Duration
+			want           Owner
+			requests       int
+		}{
+			{"first lookup", "10.0.0.1", `{"Node":"n1"}`, 0, Owner{Node: "n1"}, 1},
+			{"cached, in another notation", "::ffff:10.0.0.1", `{}`, foundTTL - 1, Owner{Node: "n1"}, 0},
+			{"expired", "10.0.0.1", `{}`, 1, Owner{}, 1},
+			{"cached without an owner", "10.0.0.1", `{"Service":"web"}`, missingTTL - 1, Owner{}, 0},
+			{"new owner", "10.0.0.1", `{"Service":"web"}`, 1, Owner{Service: "web"}, 1},
+		} {
+			a.setBody("/v1/ctl/address", step.body, 10)
+			time.Sleep(step.after)
+			got, err := s.Owner(t.Context(), netip.MustParseAddr(step.ip), Options{Wait: true})
+			want := slices.Repeat([]string{"GET /v1/ctl/address?ip=10.0.0.1&stale="}, step.requests)
+			if requests := a.takeRequests(); err != nil || got != step.want || !slices.Equal(requests, want) {
+				t.Errorf("%s: got %v, %v with requests %q; want %v with %q", step.name, got, err, requests, step.want, want)
+			}
+		}
+	})
+}
+
+func TestOwnerCacheIsBounded(t *testing.T) {
+	var c ownerCache
+	for i := range byte(100) {
+		c.put(netip.AddrFrom4([4]byte{10, 0, 0, i}), Owner{}, time.Now(), 8)
+		if len(c.byIP) > 8 {
+			t.Fatalf("%d entries after %d lookups, want at most 8", len(c.byIP), i+1)
+		}
+	}
+}
+
+func TestOwnerWithOlderServers(t *testing.T) {
+	runWithStore(t, nil, func(t *testing.T, a *fakeAPI, s *Store) {
 		a.setBody("/v1/catalog/nodes", `[{"Node":"n1","Address":"10.0.0.1"}]`, 10)
 		a.setBody("/v1/catalog/services", `{"web":[],"db":[]}`, 10)
 		a.setBody("/v1/catalog/service/web", `[{"ServiceName":"web","ServiceAddress":"10.1.0.1"},{"ServiceName":"web","ServiceAddress":"10.0.0.1"},{"ServiceName":"web","ServiceAddress":""}]`, 10)
@@ -427,7 +462,7 @@ func TestOwner(t *testing.T) {
 		if d := cmp.Diff(got, []Owner{{Node: "n1"}, {Service: "web"}, {}, {Node: "n1"}}); d != "" {
 			t.Errorf("got - want +:\n%s", d)
 		}
-		if n := len(a.takeRequests()); n != 4 {
+		if n := len(a.takeRequests()); n != 5 {
 			t.Errorf("%d requests for one lookup", n)
 		}
 		a.setBody("/v1/catalog/nodes", `[{"Node":"n9","Address":"10.9.9.9"}]`, 11)

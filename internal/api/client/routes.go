@@ -2,6 +2,7 @@ package client
 
 import (
 	"context"
+	"net/netip"
 	"net/url"
 
 	"github.com/ctl-sh/ctl/internal/api"
@@ -32,6 +33,12 @@ func (c *Client) History(ctx context.Context, o Options) (h api.History, r Respo
 // CriticalChecks returns the critical checks. o.Query may set a minimum duration with for.
 func (c *Client) CriticalChecks(ctx context.Context, o Options) ([]api.CriticalCheck, error) {
 	return getAs[[]api.CriticalCheck](ctx, c, "/v1/ctl/critical", o)
+}
+
+// AddressOwner returns the node or service that has an address. It replaces o.Query.
+func (c *Client) AddressOwner(ctx context.Context, ip netip.Addr, o Options) (api.AddressOwner, error) {
+	o.Query = url.Values{"ip": {ip.String()}}
+	return getAs[api.AddressOwner](ctx, c, "/v1/ctl/address", o)
 }
 
 // Visibility reports what ACLs hide from the token. o.Query may select a service or a node.
