@@ -33,6 +33,13 @@ const (
 	maxRetryDelay = 10 * time.Second
 )
 
+// RereadDelay returns how long to wait before a result with this many rows is read again. Each change returns all rows,
+// so without a delay a long list that changes constantly would keep the client and a server busy.
+func RereadDelay(rows int) time.Duration {
+	const perRow = 100 * time.Microsecond
+	return min(time.Duration(rows)*perRow, pollInterval)
+}
+
 // Watch holds the --watch, --once and --timeout flags of a read command.
 type Watch struct {
 	f       *Factory
@@ -70,6 +77,8 @@ type Document[T any] struct {
 	// Head is the JSON data other than the rows; nil if there is none. A watch reports its changes like those of a row
 	// with an empty key.
 	Head any
+	// OtherRows is the number of rows that were read only to compute Head.
+	OtherRows int
 }
 
 // DocumentSource is a Source of documents.
@@ -192,6 +201,9 @@ func (s *watcher[T]) run(ctx context.Context, first Document[T], meta *api.Query
 		}
 		if changed && s.once {
 			return nil
+		}
+		if index > 0 {
+			backoff.Sleep(ctx, RereadDelay(len(current.Rows)+current.OtherRows))
 		}
 	}
 	return s.exitReason(ctx)

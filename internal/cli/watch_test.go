@@ -256,6 +256,39 @@ func newCountCommand(f *cli.Factory) *cobra.Command {
 	return cmd
 }
 
+func TestLongListIsNotRereadForEachChange(t *testing.T) {
+	_, stop := signal.NotifyContext(t.Context(), os.Interrupt) // see TestWatchExits
+	stop()
+	for rows, want := range map[int]int{2_000: 50, 100_000: 11} {
+		synctest.Test(t, func(t *testing.T) {
+			reads := 0
+			newCommand := func(f *cli.Factory) *cobra.Command {
+				cmd := &cobra.Command{Use: "list"}
+				out, conn := f.Output(cmd), f.ConnectServer(cmd)
+				watch := f.Watch(cmd, out, conn)
+				cmd.RunE = func(cmd *cobra.Command, _ []string) error {
+					if _, err := conn.Client(); err != nil {
+						return err
+					}
+					source := func(*api.QueryOptions) (cli.Document[string], *api.QueryMeta, error) {
+						if reads++; reads > 1000 {
+							t.Fatal("the watch does not wait between reads")
+						}
+						return cli.Document[string]{OtherRows: rows}, &api.QueryMeta{LastIndex: uint64(reads)}, nil
+					}
+					_, err := cli.ReadDocument(cmd.Context(), watch, cli.View[string]{}, strings.Clone, source)
+					return err
+				}
+				return cmd
+			}
+			got := clitest.Do(t, newCommand, clitest.Run{Args: strings.Fields("list -watch -timeout 9.7s")})
+			if reads != want || got.Code != 0 {
+				t.Errorf("%d rows: got %d reads, want %d; %+v", rows, reads, want, got)
+			}
+		})
+	}
+}
+
 func TestWatchDocument(t *testing.T) {
 	t.Parallel()
 	steps := []step{{index: 1, keys: "a=1"}, {index: 2, keys: "a=2"}, {index: 3, keys: "a=1 b=1"}}

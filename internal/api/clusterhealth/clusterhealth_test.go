@@ -65,7 +65,7 @@ func TestDeadLeaderIsNotAwaited(t *testing.T) {
 }
 
 func TestReadServices(t *testing.T) {
-	const checks, services = "/v1/health/state/critical?stale", "/v1/ctl/services?stale"
+	const checks, services = "/v1/health/state/critical?stale", "/v1/ctl/services?filter=Passing+%3D%3D+0&stale"
 	const web, db = `{"Node":"n1","CheckID":"web","ServiceID":"web"}`, `{"Node":"n2","CheckID":"db","ServiceID":"db"}`
 	for _, c := range []struct {
 		name        string
@@ -151,7 +151,7 @@ func TestFailures(t *testing.T) {
 		{"Node":"n3","CheckID":"_node_maintenance"},{"Node":"n3","CheckID":"c","ServiceID":"c","ServiceName":"web"},
 		{"Node":"n2","CheckID":"disk","Name":"Disk"},{"Node":"n1","CheckID":"w","ServiceID":"w","ServiceName":"web","Output":"dial tcp 10.0.0.1:80: connect: connection refused"}]`
 	s, err := ReadServices(t.Context(), newClient(fakeAgent{
-		"/v1/health/state/critical?stale": checks, "/v1/ctl/services?stale": `[{"Name":"web","Critical":1}]`,
+		"/v1/health/state/critical?stale": checks, "/v1/ctl/services?filter=Passing+%3D%3D+0&stale": `[{"Name":"web","Critical":1}]`,
 		"/v1/ctl/critical?stale": `[{"Node":"n1","CheckID":"w","Seconds":245}]`,
 	}), health.Gaps{})
 	if err != nil {

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"net/url"
 	"slices"
 	"time"
 
@@ -43,7 +44,8 @@ func ReadServices(ctx context.Context, agent *client.Client, gaps health.Gaps) (
 	}
 	var down []string
 	if len(failures) > 0 {
-		services, _, err := agent.ServiceSummaries(ctx, staleRead)
+		unhealthy := client.Options{Stale: true, Query: url.Values{"filter": {"Passing == 0"}}}
+		services, _, err := agent.ServiceSummaries(ctx, unhealthy)
 		// Consul's agents do not count instances.
 		if err != nil && !isNotFound(err) {
 			return nil, err
@@ -75,12 +77,15 @@ func ReadServices(ctx context.Context, agent *client.Client, gaps health.Gaps) (
 // filterAndOrderFailures returns the relevant failures in the order documented for Services.Failures.
 func (s *Services) filterAndOrderFailures(all []Failure) []Failure {
 	var first, others []Failure
-	shown := map[string]bool{}
+	unexplained := make(map[string]bool, len(s.Down))
+	for _, name := range s.Down {
+		unexplained[name] = true
+	}
 	for _, f := range all {
 		switch {
 		case f.CheckID == api.SerfHealthCheckID || s.IsUnderMaintenance(f.Node, f.ServiceID):
-		case slices.Contains(s.Down, f.ServiceName) && !shown[f.ServiceName]:
-			shown[f.ServiceName] = true
+		case unexplained[f.ServiceName]:
+			delete(unexplained, f.ServiceName)
 			first = append(first, f)
 		default:
 			others = append(others, f)

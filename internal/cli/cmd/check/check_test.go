@@ -50,9 +50,9 @@ func TestCheck(t *testing.T) {
 	removed := clusterResponses("10.0.0.1:8300", strings.ReplaceAll(strings.Replace(threeMembers, `"s3","Status":1`, `"s3","Status":3`, 1), `"id"`, `"expect":"3","id"`),
 		`{"Servers":[{"ID":"i1","Node":"s1","Leader":true,"Voter":true,"LastIndex":9},{"ID":"i2","Node":"s2","Voter":true,"LastIndex":9}]}`)
 	unhealthy := responses{
-		"GET /v1/health/state/critical?stale=": {Body: `[{"Node":"n1","CheckID":"web","ServiceID":"web","ServiceName":"web","Output":"dial tcp 10.0.0.9:80: connect: connection refused"},{"Node":"n2","CheckID":"_node_maintenance"}]`},
-		"GET /v1/ctl/services?stale=":          {Body: `[{"Name":"web","Critical":1}]`},
-		"GET /v1/ctl/critical?stale=":          {Body: `[{"Node":"n1","CheckID":"web","Seconds":245}]`},
+		"GET /v1/health/state/critical?stale=":                {Body: `[{"Node":"n1","CheckID":"web","ServiceID":"web","ServiceName":"web","Output":"dial tcp 10.0.0.9:80: connect: connection refused"},{"Node":"n2","CheckID":"_node_maintenance"}]`},
+		"GET /v1/ctl/services?filter=Passing+%3D%3D+0&stale=": {Body: `[{"Name":"web","Critical":1}]`},
+		"GET /v1/ctl/critical?stale=":                         {Body: `[{"Node":"n1","CheckID":"web","Seconds":245}]`},
 	}
 	const all = "OK        leader: 10.0.0.1:8300\nOK        servers: 3 of 3 servers, failure tolerance 1\n"
 	clitest.Check(t, NewCommand, []clitest.Case{
@@ -142,9 +142,9 @@ func TestCheck(t *testing.T) {
 		{
 			Name: "a node is off for maintenance, and two agents have one name", Args: "check", Code: 1,
 			Responses: withOverrides(healthy, responses{
-				"GET /v1/agent/members":                {Body: strings.Replace(threeMembers, "[", `[{"Name":"c1","Status":4},{"Name":"c2","Status":1},`, 1)},
-				"GET /v1/health/state/critical?stale=": {Body: `[{"Node":"c1","CheckID":"_node_maintenance"}]`},
-				"GET /v1/ctl/services?stale=":          {Body: "[]"},
+				"GET /v1/agent/members":                               {Body: strings.Replace(threeMembers, "[", `[{"Name":"c1","Status":4},{"Name":"c2","Status":1},`, 1)},
+				"GET /v1/health/state/critical?stale=":                {Body: `[{"Node":"c1","CheckID":"_node_maintenance"}]`},
+				"GET /v1/ctl/services?filter=Passing+%3D%3D+0&stale=": {Body: "[]"},
 				"GET /v1/ctl/diagnose?member=-": {Body: `{"Gossip":{"NameConflicts":[{"Name":"c2","Holder":"10.0.0.5:8301","Refused":"10.0.0.6:8301","SecondsAgo":4},` +
 					`{"Name":"c1","Holder":"10.0.0.7:8301","Refused":"10.0.0.8:8301","SecondsAgo":4},{"Name":"s1","Holder":"10.0.0.1:8301","Refused":"10.0.0.9:8301","SecondsAgo":400}]}}`},
 			}),

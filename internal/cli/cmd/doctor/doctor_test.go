@@ -26,7 +26,7 @@ const (
 	stateURL    = "GET /v1/operator/autopilot/state"
 	rootsURL    = "GET /v1/connect/ca/roots?stale="
 	criticalURL = "GET /v1/health/state/critical?stale="
-	servicesURL = "GET /v1/ctl/services?stale="
+	servicesURL = "GET /v1/ctl/services?filter=Passing+%3D%3D+0&stale="
 
 	snapshotsURL = "GET /v1/ctl/snapshots"
 	resolversURL = "GET /v1/config/service-resolver?stale="

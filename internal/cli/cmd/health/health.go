@@ -29,6 +29,8 @@ type options struct {
 	watch  *cli.Watch
 	peer   string
 	errOut io.Writer
+
+	noHealthEndpoint bool // the agent does not serve /v1/ctl/health
 }
 
 // NewCommand returns `ctl health`.
@@ -316,6 +318,16 @@ func (c *stateCounts) add(state string) {
 		c.Unknown++
 	default:
 		c.Critical++
+	}
+}
+
+// addPassing counts n passing objects, as unknown if their state is stale.
+func (c *stateCounts) addPassing(n int, stale bool) {
+	c.Total += n
+	if stale {
+		c.Unknown += n
+	} else {
+		c.Passing += n
 	}
 }
 

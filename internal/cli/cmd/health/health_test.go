@@ -3,8 +3,10 @@ package health
 import (
 	"fmt"
 	"io"
+	"maps"
 	"net/http"
 	"net/http/httptest"
+	"slices"
 	"strings"
 	"testing"
 
@@ -253,6 +255,56 @@ func TestReasonIsTruncatedOnlyOnTerminals(t *testing.T) {
 	}
 }
 
+// TestSummaryFromCounts checks that the output is the same whether the servers count or the command does, and that it
+// then reads no list of the whole catalog.
+func TestSummaryFromCounts(t *testing.T) {
+	const (
+		healthURL = "GET /v1/ctl/health"
+		services  = `{"consul":[],"web":[],"api":[],"db":[],"shop":[]}`
+	)
+	failing := strings.Join([]string{maint, slow, dead, off, drained}, ",")
+	counted := `{"Services":5,"Checks":6,"NotPassingChecks":[` + failing + `],"NotPassingServices":[
+		{"Name":"api","Instances":1,"Critical":1,"Maintenance":1},
+		{"Name":"db","Instances":1,"Critical":1},
+		{"Name":"shop","Instances":1,"Critical":1,"Maintenance":1},
+		{"Name":"web","Instances":2,"Warning":1,"Critical":1,"Maintenance":1}]}`
+	for _, c := range []struct {
+		name, leader, query string
+		gaps                responses
+		unread              []string
+	}{
+		{name: "no gaps", leader: "10.0.0.1:8300", unread: []string{anyURL, servicesURL}},
+		{name: "no leader", query: "?stale=", unread: []string{anyURL}},
+		{
+			name: "hidden nodes", leader: "10.0.0.1:8300", unread: []string{anyURL},
+			gaps: responses{"GET /v1/ctl/visibility?stale=": {Body: `{"NodesHidden":true,"Complete":["api"]}`}},
+		},
+		{
+			name: "a node is out of sync", leader: "10.0.0.1:8300",
+			gaps: responses{"GET /v1/ctl/blocked": {Body: `[{"Node":"s1","OutOfSync":true,"Reason":"denied"}]`}},
+		},
+	} {
+		lists := responses{}
+		for url, r := range clusterResponses(c.leader, members, passing+","+failing, services) {
+			lists[url], lists[url+c.query] = r, r
+		}
+		maps.Copy(lists, c.gaps)
+		counts := responses{healthURL + c.query: {Body: counted}}
+		for url, r := range lists {
+			isPerObject := strings.Contains(url, "/node/") || strings.Contains(url, "/service/")
+			if !isPerObject && !slices.Contains(c.unread, strings.TrimSuffix(url, c.query)) {
+				counts[url] = r
+			}
+		}
+		args := strings.Fields("health -o json")
+		want := clitest.Do(t, NewCommand, clitest.Run{Args: args, Agent: clitest.NewAgent(t, lists)})
+		got := clitest.Do(t, NewCommand, clitest.Run{Args: args, Agent: clitest.NewAgent(t, counts)})
+		if got.Out != want.Out || got.Code != want.Code || got.Err != want.Err || want.Out == "" {
+			t.Errorf("%s: got %+v\nwant %+v", c.name, got, want)
+		}
+	}
+}
+
 func TestWorstState(t *testing.T) {
 	if got := worstCheckState(nil); got != api.HealthPassing {
 		t.Errorf("a service without checks is %s", got)
@@ -277,6 +329,8 @@ func TestWatchReportsLeaderLoss(t *testing.T) {
 				t.Errorf("waited as %v", got)
 			}
 			io.WriteString(w, "["+slow+"]")
+		case "/v1/ctl/health":
+			http.NotFound(w, r)
 		case "/v1/ctl/blocked":
 			io.WriteString(w, "[]")
 		default:

@@ -11,10 +11,10 @@ import (
 	"time"
 
 	"github.com/ctl-sh/ctl/internal/api"
-	"github.com/ctl-sh/ctl/internal/api/client"
 	"github.com/ctl-sh/ctl/internal/api/clusterhealth"
 	"github.com/ctl-sh/ctl/internal/api/health"
 	"github.com/ctl-sh/ctl/internal/cli"
+	"github.com/ctl-sh/ctl/internal/cli/agentconn"
 	consulapi "github.com/hashicorp/consul/api"
 )
 
@@ -43,7 +43,15 @@ type summary struct {
 	// NotPassing are the checks that are not passing, in descending order of severity.
 	NotPassing []evaluatedCheck
 
-	gaps health.Gaps
+	gaps    health.Gaps
+	members int
+}
+
+// catalogHealth is the response of /v1/ctl/health.
+type catalogHealth struct {
+	Services, Checks   int
+	NotPassingServices []api.ServiceSummary
+	NotPassingChecks   consulapi.HealthChecks
 }
 
 func (o *options) runClusterSummary(ctx context.Context) error {
@@ -53,12 +61,18 @@ func (o *options) runClusterSummary(ctx context.Context) error {
 	}
 	verdict := health.OK
 	_, err = cli.ReadDocument(ctx, o.watch, checkView, evaluatedCheck.key, func(q *consulapi.QueryOptions) (cli.Document[evaluatedCheck], *consulapi.QueryMeta, error) {
-		s, meta, err := fetchClusterSummary(client, o.conn.API().Client, q)
+		s, meta, err := o.fetchClusterSummary(client, q)
 		if err != nil {
 			return cli.Document[evaluatedCheck]{}, nil, err
 		}
 		verdict = s.Status
-		return cli.Document[evaluatedCheck]{JSON: s, Head: s.withoutChecks(), Rows: s.NotPassing, Text: func(w io.Writer) error { return s.writeText(w, o.out) }}, meta, nil
+		return cli.Document[evaluatedCheck]{
+			JSON:      s,
+			Head:      s.withoutChecks(),
+			Rows:      s.NotPassing,
+			OtherRows: s.members,
+			Text:      func(w io.Writer) error { return s.writeText(w, o.out) },
+		}, meta, nil
 	})
 	return cmp.Or(err, exitErrorForVerdict(verdict, cli.ExitWithCode(cli.ExitUnknown, nil)))
 }
@@ -78,8 +92,8 @@ const watchPollInterval = 2 * time.Second
 
 // fetchClusterSummary reads the summary. With an index it first waits until checks have changed or watchPollInterval
 // has passed.
-func fetchClusterSummary(
-	client *consulapi.Client, agent *client.Client, q *consulapi.QueryOptions,
+func (o *options) fetchClusterSummary(
+	client *consulapi.Client, q *consulapi.QueryOptions,
 ) (*summary, *consulapi.QueryMeta, error) {
 	s := &summary{
 		Servers: memberCounts{Failed: []string{}}, Clients: memberCounts{Failed: []string{}}, NotPassing: []evaluatedCheck{},
@@ -98,7 +112,18 @@ func fetchClusterSummary(
 		// Without a leader, allow stale reads.
 		nonBlocking.AllowStale, blocking.AllowStale = true, true
 	}
-	all, meta, err := client.Health().State(consulapi.HealthAny, &blocking)
+	var (
+		counted *catalogHealth
+		all     consulapi.HealthChecks
+		meta    *consulapi.QueryMeta
+	)
+	if !o.noHealthEndpoint {
+		meta, err = o.conn.QueryJSON("/v1/ctl/health", &blocking, &counted)
+		o.noHealthEndpoint = agentconn.IsNotFound(err)
+	}
+	if o.noHealthEndpoint {
+		all, meta, err = client.Health().State(consulapi.HealthAny, &blocking)
+	}
 	if err != nil {
 		return nil, nil, cli.Failf("Error reading checks: %w", err)
 	}
@@ -110,18 +135,38 @@ func fetchClusterSummary(
 	if err := s.fetchMemberCounts(client, &nonBlocking); err != nil {
 		return nil, nil, cli.Failf("Error reading members: %w", err)
 	}
-	s.gaps = clusterhealth.ReadGaps(q.Context(), agent, clusterhealth.Scope{Datacenter: q.Datacenter}, s.Leader != "")
+	scope := clusterhealth.Scope{Datacenter: q.Datacenter}
+	s.gaps = clusterhealth.ReadGaps(q.Context(), o.conn.API().Client, scope, s.Leader != "")
+	switch {
+	case counted == nil:
+	case len(s.gaps.Unsynced) > 0: // the counts do not show which passing checks are out of sync
+		if all, _, err = client.Health().State(consulapi.HealthAny, &nonBlocking); err != nil {
+			return nil, nil, cli.Failf("Error reading checks: %w", err)
+		}
+	default:
+		all = counted.NotPassingChecks
+		s.Checks.addPassing(counted.Checks-len(all), s.gaps.NoLeader || s.gaps.Error != "")
+	}
 	checks := withEffectiveStates(all, s.gaps)
 	for _, c := range checks {
 		s.Checks.add(c.state)
 	}
 	s.NotPassing = failingChecksWorstFirst(checks)
-	if err := s.fetchServiceCounts(client, &nonBlocking, checks); err != nil {
+	if counted != nil {
+		err = s.countServices(client, &nonBlocking, counted)
+	} else {
+		err = s.fetchServiceCounts(client, &nonBlocking, checks)
+	}
+	if err != nil {
 		return nil, nil, cli.Failf("Error reading services: %w", err)
 	}
-	clientFailed := slices.ContainsFunc(s.Clients.Failed, func(node string) bool {
-		return !slices.ContainsFunc(checks, func(c evaluatedCheck) bool { return c.Node == node && c.CheckID == api.NodeMaintenanceCheckID })
-	})
+	inMaintenance := map[string]bool{}
+	for _, c := range checks {
+		if c.CheckID == api.NodeMaintenanceCheckID {
+			inMaintenance[c.Node] = true
+		}
+	}
+	clientFailed := slices.ContainsFunc(s.Clients.Failed, func(node string) bool { return !inMaintenance[node] })
 	seen := health.OK
 	if s.Leader == "" || s.Checks.Critical > 0 || len(s.Servers.Failed) > 0 || clientFailed {
 		seen = health.Critical
@@ -153,6 +198,7 @@ func (s *summary) fetchMemberCounts(client *consulapi.Client, q *consulapi.Query
 	if err != nil {
 		return err
 	}
+	s.members = len(members)
 	for _, m := range members {
 		g := &s.Clients
 		if m.Tags["role"] == api.RoleServer {
@@ -175,9 +221,45 @@ func (s *summary) fetchMemberCounts(client *consulapi.Client, q *consulapi.Query
 	return nil
 }
 
-// fetchServiceCounts counts services by the worst state of their instances; a service is in maintenance if all of them
-// are. A node check applies to all services on the node. Services without checks of their own do not appear in checks,
-// so it queries the services of nodes with failing checks.
+// countServices counts services by the worst state of their instances; a service is in maintenance if all of them are.
+// It reads the names of all services only if there are gaps, which may affect some services and not others.
+func (s *summary) countServices(client *consulapi.Client, q *consulapi.QueryOptions, counted *catalogHealth) error {
+	states := map[string]string{} // by name in lower case
+	for _, service := range counted.NotPassingServices {
+		switch name := strings.ToLower(service.Name); {
+		case service.Critical > service.Maintenance:
+			states[name] = api.Critical
+		case service.Warning > 0:
+			states[name] = api.Warning
+		case service.Maintenance == service.Instances:
+			states[name] = api.Maintenance
+		}
+	}
+	if !s.gaps.Any() {
+		for _, state := range states {
+			s.Services.add(state)
+		}
+		s.Services.addPassing(counted.Services-len(states), false)
+		return nil
+	}
+	names, _, err := client.Catalog().Services(q)
+	for name := range names {
+		s.addService(name, cmp.Or(states[strings.ToLower(name)], api.Passing))
+	}
+	return err
+}
+
+// addService counts a service. A gap makes its state unknown, unless it is failing.
+func (s *summary) addService(name, state string) {
+	if (state == api.Passing || state == api.Maintenance) && s.gaps.ForService(name).Any() {
+		state = stateUnknown
+	}
+	s.Services.add(state)
+}
+
+// fetchServiceCounts is countServices for agents that do not count instances, such as Consul's. A node check applies to
+// all services on the node. Services without checks of their own do not appear in checks, so it queries the services of
+// nodes with failing checks.
 func (s *summary) fetchServiceCounts(client *consulapi.Client, q *consulapi.QueryOptions, checks []evaluatedCheck) error {
 	names, _, err := client.Catalog().Services(q)
 	if err != nil {
@@ -217,10 +299,7 @@ func (s *summary) fetchServiceCounts(client *consulapi.Client, q *consulapi.Quer
 				state = api.Passing
 			}
 		}
-		if (state == api.Passing || state == api.Maintenance) && s.gaps.ForService(name).Any() {
-			state = stateUnknown
-		}
-		s.Services.add(state)
+		s.addService(name, state)
 	}
 	return nil
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"maps"
 	"net"
+	"net/url"
 	"slices"
 	"strconv"
 	"strings"
@@ -128,7 +129,11 @@ func (o *listOptions) fetchSummaries(client *api.Client, q *api.QueryOptions) ([
 		list, err := fetchCatalogHealthCounts(client, q)
 		return list, nil, err
 	}
-	rows, resp, err := o.conn.API().ServiceSummaries(q.Context(), agentconn.ReadOptions(q, nil))
+	var query url.Values
+	if o.failing {
+		query = url.Values{"filter": {"Warning != 0 or Critical != 0"}}
+	}
+	rows, resp, err := o.conn.API().ServiceSummaries(q.Context(), agentconn.ReadOptions(q, query))
 	if agentconn.IsNotFound(err) {
 		o.noSummaryEndpoint = true
 		return o.fetchSummaries(client, q)

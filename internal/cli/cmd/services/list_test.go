@@ -36,7 +36,10 @@ func TestList(t *testing.T) {
 				"db       1          1        0        0         0\n" +
 				"web      4          1        1        1         1            v1,v2\n",
 		},
-		{Name: "one request, those that do not pass", Args: "services list -failing -o name", Responses: both, Out: "web\n"},
+		{
+			Name: "one request, those that do not pass", Args: "services list -failing -o name", Out: "web\n",
+			Responses: map[string]clitest.Response{summaries + "?filter=Warning+%21%3D+0+or+Critical+%21%3D+0": both[summaries]},
+		},
 		{
 			Name: "summaries that cannot be read", Args: "services list", Code: 1, Err: "Error listing services: Unexpected response code: 500 (boom)",
 			Responses: map[string]clitest.Response{summaries: {Status: 500, Body: "boom"}},

@@ -5,9 +5,11 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/ctl-sh/ctl/internal/api/clusterhealth"
 	"github.com/ctl-sh/ctl/internal/cli"
+	"github.com/ctl-sh/ctl/internal/util/backoff"
 	"github.com/hashicorp/consul/api"
 )
 
@@ -146,13 +148,14 @@ func (m membersCondition) queryAndEvaluate(client *api.Client, q *api.QueryOptio
 type serviceCondition struct {
 	name string
 	countConstraint
+	delay time.Duration // before the next query
 }
 
 func parseServiceCondition(name string, rest []string) (condition, error) {
 	if name == "" {
 		return nil, fmt.Errorf("missing service name: use service/NAME")
 	}
-	s := serviceCondition{name, countConstraint{1, true}}
+	s := &serviceCondition{name: name, countConstraint: countConstraint{1, true}}
 	var err error
 	if len(rest) > 0 {
 		s.countConstraint, err = parseCountConstraint(rest[0], "passing")
@@ -160,15 +163,17 @@ func parseServiceCondition(name string, rest []string) (condition, error) {
 	return s, err
 }
 
-func (s serviceCondition) String() string {
+func (s *serviceCondition) String() string {
 	return fmt.Sprintf("service/%s passing%s", s.name, s.countConstraint)
 }
 
-func (s serviceCondition) queryAndEvaluate(client *api.Client, q *api.QueryOptions) (bool, string, uint64, error) {
+func (s *serviceCondition) queryAndEvaluate(client *api.Client, q *api.QueryOptions) (bool, string, uint64, error) {
+	backoff.Sleep(q.Context(), s.delay)
 	instances, meta, err := client.Health().Service(s.name, "", false, q)
 	if err != nil {
 		return false, "", 0, err
 	}
+	s.delay = cli.RereadDelay(len(instances))
 	var ids []string
 	for _, i := range instances {
 		if i.Checks.AggregatedStatus() == api.HealthPassing {
