@@ -103,6 +103,34 @@ test('a new topic continues the others where they are', async () => {
   hub.handleMessage(tab, subscribeMessage());
 });
 
+test('changes to a long list are batched, but do not delay a new topic', async () => {
+  const agent = new FakeAgent(), hub = new Hub(), tab = new FakeTab();
+  hub.handleMessage(tab, subscribeMessage('nodes', 'raft'));
+  const stream = await agent.waitForRequest(0);
+  stream.send(hello, ...snapshotFrames('nodes', ...Array.from({ length: 10_000 }, (_, i): [string, number, unknown] => [`n${i}`, 1, 0])));
+  await tab.waitUntil(() => tab.rows.get('nodes')?.size === 10_000);
+  stream.send({ type: 'put', topic: 'nodes', key: 'n1', index: 2, row: 1 });
+  await tab.waitUntil(() => tab.rows.get('nodes')!.get('n1') === 1);
+
+  // With the clock stopped at the time of the last message, a timer's delay is the whole interval.
+  const { now } = Date, { setTimeout } = globalThis, delays: number[] = [], sentAt = (hub as any).sentAt;
+  Date.now = () => sentAt;
+  await new Promise<void>(scheduled => {
+    globalThis.setTimeout = ((run: () => void, ms: number) => {
+      if (ms > 1000) return undefined;
+      delays.push(ms);
+      scheduled();
+      return ms > 16 ? -1 : setTimeout(run, ms);
+    }) as any;
+    stream.send({ type: 'put', topic: 'nodes', key: 'n1', index: 3, row: 2 });
+  });
+  stream.send(...snapshotFrames('raft', ['raft', 3, 0]));
+  await tab.waitUntil(() => tab.rows.get('raft')?.size === 1);
+  [Date.now, globalThis.setTimeout] = [now, setTimeout];
+  assertEqual([delays, tab.rows.get('nodes')!.get('n1')], [[500, 16], 2]);
+  hub.handleMessage(tab, subscribeMessage());
+});
+
 test('a lost agent leaves its rows', async () => {
   const agent = new FakeAgent(), hub = new Hub(), tab = new FakeTab();
   hub.handleMessage(tab, subscribeMessage('services', 'raft'));

@@ -50,6 +50,8 @@ export interface Port {
 }
 
 const batchIntervalMs = 16; // minimum time between two update messages
+// A page sorts and filters all rows for each message, so the interval after a change grows with the topic's rows.
+const batchIntervalFor = (rows: number): number => Math.min(1000, rows / 20);
 const idleTopicTTLMs = 20_000; // how long a topic without subscribers is still watched
 const maxTopicsPerStream = 64; // the agent's limit
 const firstFrameTimeoutMs = 4000; // after this, a proxy is assumed to buffer the stream
@@ -341,6 +343,9 @@ export class Hub {
   private tabs = new Map<Port, { topics: Map<string, Topic>; lastSeen: number }>();
   private timer: ReturnType<typeof setTimeout> | undefined;
   private sentAt = 0;
+  private intervalMs = batchIntervalMs;
+  /** The time at which `timer` fires. */
+  private flushAt = 0;
   private clockOffset: number | undefined;
 
   constructor() {
@@ -423,22 +428,30 @@ export class Hub {
     for (const port of this.tabs.keys()) port.postMessage(m);
   }
 
-  /** Schedules sending all changes, at most once per frame, so that a burst results in few messages. */
+  /** Schedules sending all changes, so that a burst results in few messages. A topic's first rows are not delayed. */
   scheduleFlush(): void {
-    this.timer ??= setTimeout(() => {
+    const loaded = [...this.streams].some(s => [...s.topics.values()].some(t => t.dirty && t.full));
+    const intervalMs = loaded ? batchIntervalMs : this.intervalMs;
+    const delayMs = Math.min(intervalMs, Math.max(0, this.sentAt + intervalMs - Date.now()));
+    if (this.timer !== undefined && this.flushAt <= Date.now() + delayMs + batchIntervalMs) return;
+    clearTimeout(this.timer);
+    this.flushAt = Date.now() + delayMs;
+    this.timer = setTimeout(() => {
       this.timer = undefined;
       this.sentAt = Date.now();
+      this.intervalMs = batchIntervalMs;
       const messages = new Map<Port, TopicUpdate[]>();
       for (const s of this.streams) {
         for (const t of s.topics.values()) {
           if (!t.dirty) continue;
           t.version = Math.random();
+          if (!t.full && t.ports.size > 0 && t.changed.size > 0) this.intervalMs = Math.max(this.intervalMs, batchIntervalFor(t.rows.size));
           const c = t.ports.size > 0 ? t.buildUpdate(t.full) : undefined;
           for (const port of t.ports) messages.set(port, [...(messages.get(port) ?? []), c!]);
           t.markSent();
         }
       }
       for (const [port, changes] of messages) port.postMessage({ changes });
-    }, Math.min(batchIntervalMs, Math.max(0, this.sentAt + batchIntervalMs - Date.now())));
+    }, delayMs);
   }
 }

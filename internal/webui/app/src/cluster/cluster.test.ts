@@ -17,6 +17,7 @@ import { checkReason, summarizeOutput } from './reason.ts';
 import { impactOfLosing, mergeServerInfo, type AutopilotServer } from './servers.ts';
 import { formatLatency, formatMetadata, parseDurationMs } from './text.ts';
 import { findProblems } from './problems.ts';
+import { foldProxies } from './proxies.ts';
 import {
   entriesFromChanges,
   entryFromChange,
@@ -179,4 +180,11 @@ test('problems of datacenters', () => {
   assertEqual(datacenterProblem(dc({})), { health: 'passing', text: '' }, 'none');
   assertEqual(datacenterProblem(dc({ RoundTrip: null, Leader: '' })).text, 'unreachable', 'silent');
   assertEqual(datacenterProblem(dc({ Copies: [{ What: 'tokens', From: 'dc1', Lag: 90, Error: '' }, { What: 'keys', From: 'dc1', Lag: 5, Error: 'refused' }] })).text, 'replication of keys from dc1: refused', 'copies');
+});
+
+test('a folded row keeps its identity until its proxy changes', () => {
+  const rows = new Map<string, any>([['web', { Name: 'web' }], ['proxy', { Name: 'proxy', ProxyFor: 'web', Critical: 0 }]]);
+  const first = foldProxies(rows).get('web');
+  assertEqual(foldProxies(new Map(rows)).get('web') === first, true);
+  assertEqual(foldProxies(new Map(rows).set('proxy', { ...rows.get('proxy'), Critical: 1 })).get('web')!.proxy!.Critical, 1);
 });

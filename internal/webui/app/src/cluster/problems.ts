@@ -30,10 +30,11 @@ export function findProblems(failing: Iterable<Check>, services: ReadonlyMap<str
     out.set(`${c.Node}/${c.CheckID}`, { rank, name: c.ServiceName || c.Node, check: c, healthy: formatHealthy(s) });
   }
   const nodes = maintenanceChecks.filter(c => !c.ServiceID);
+  const firstCriticalByNode = new Map(all.filter(c => !c.ServiceID && c.Status === 'critical').reverse().map(c => [c.Node, c]));
   for (const s of services.values()) {
     if (!hasNoHealthyInstance(s) || explained.has(s.Name)) continue;
     // Only its nodes fail or are in maintenance. Which ones have instances is known only if there is one.
-    const c = all.find(c => c.Node === s.FailingNode && !c.ServiceID && c.Status === 'critical') ?? (nodes.length > 1 ? { ...nodes[0]!, Node: '', Notes: 'nodes in maintenance' } : nodes[0]);
+    const c = firstCriticalByNode.get(s.FailingNode ?? '') ?? (nodes.length > 1 ? { ...nodes[0]!, Node: '', Notes: 'nodes in maintenance' } : nodes[0]);
     if (c) out.set(`service/${s.Name}`, { rank: 0, name: s.Name, check: { ...c, ServiceName: s.Name }, healthy: formatHealthy(s) });
   }
   return out;

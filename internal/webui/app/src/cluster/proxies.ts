@@ -6,9 +6,12 @@ export interface MeshService extends ServiceRow {
   proxy?: ServiceRow;
 }
 
+/** The last folded row of each service. */
+const foldedRows = new WeakMap<ServiceRow, MeshService>();
+
 /**
  * Folds each proxy's row into its destination's. A proxy keeps its row if the destination has no row or has another
- * proxy.
+ * proxy. A folded row keeps its identity until one of its two rows changes.
  */
 export function foldProxies(rows: ReadonlyMap<string, ServiceRow>): ReadonlyMap<string, MeshService> {
   let folded: Map<string, MeshService> | undefined;
@@ -16,7 +19,8 @@ export function foldProxies(rows: ReadonlyMap<string, ServiceRow>): ReadonlyMap<
     const to = proxy.ProxyFor?.toLowerCase() ?? '', service: MeshService | undefined = (folded ?? rows).get(to);
     if (!service || service.proxy || service.ProxyFor) continue;
     folded ??= new Map(rows);
-    folded.set(to, { ...service, proxy }).delete(key);
+    if (foldedRows.get(service)?.proxy !== proxy) foldedRows.set(service, { ...service, proxy });
+    folded.set(to, foldedRows.get(service)!).delete(key);
   }
   return folded ?? rows;
 }

@@ -21,11 +21,21 @@ interface Row extends NodeRow {
   ofServices: Check[];
 }
 
-/** Adds the failing checks to the nodes. */
+const rowsWithoutFailures = new WeakMap<NodeRow, Row>();
+
+/** Adds the failing checks to the nodes. The row of an unchanged node without any keeps its identity. */
 function withFailingChecks(nodes: ReadonlyMap<string, NodeRow>, failing: Iterable<Check>): Map<string, Row> {
-  const rows = new Map<string, Row>([...nodes].map(([key, n]) => [key, { ...n, own: [], ofServices: [] }]));
+  const rows = new Map<string, Row>(), newRow = (n: NodeRow): Row => ({ ...n, own: [], ofServices: [] });
+  for (const [key, n] of nodes) {
+    let row = rowsWithoutFailures.get(n);
+    if (!row) rowsWithoutFailures.set(n, (row = newRow(n)));
+    rows.set(key, row);
+  }
   for (const c of [...failing].sort((a, b) => healthSeverity(checkHealth(b)) - healthSeverity(checkHealth(a)))) {
-    if (checkHealth(c) !== 'maintenance') rows.get(c.Node.toLowerCase())?.[c.ServiceID ? 'ofServices' : 'own'].push(c);
+    const key = c.Node.toLowerCase(), n = nodes.get(key);
+    if (!n || checkHealth(c) === 'maintenance') continue;
+    if (rows.get(key) === rowsWithoutFailures.get(n)) rows.set(key, newRow(n));
+    rows.get(key)![c.ServiceID ? 'ofServices' : 'own'].push(c);
   }
   return rows;
 }
