@@ -155,3 +155,35 @@ func TestBothDirectionsAgreeAndChangesRaiseTheIndex(t *testing.T) {
 		}
 	}
 }
+
+func TestWildcardUsesTheSpellingOfTheFirstInstance(t *testing.T) {
+	s := newState(t)
+	s.write(terminateAll)
+	for _, c := range []struct{ node, name, want string }{
+		{"n2", "Web", "Web:0*"},
+		{"n1", "web", "web:0*"},
+		{"n0", "Web", "Web:0*"},
+	} {
+		tx, _ := s.db.Read()
+		ws := store.WatchSet{}
+		if _, _, err := gateway.LinkedServices(ws, tx, "gw"); err != nil {
+			t.Fatal(err)
+		}
+		s.index++
+		storetest.Apply(t, s.db, s.index, catalog.TypeRegister, &catalog.Registration{
+			Node:    catalog.Node{Node: c.node, Address: "10.0.0.1"},
+			Service: &catalog.Service{Service: c.name},
+		})
+		woken := false
+		for changed := range ws {
+			select {
+			case <-changed:
+				woken = true
+			default:
+			}
+		}
+		if got, _ := s.readLinks(); !slices.Equal(got, []string{c.want}) || !woken {
+			t.Errorf("after registering %s on %s: links = %q, watcher woken = %v; want %s, true", c.name, c.node, got, woken, c.want)
+		}
+	}
+}
