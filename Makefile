@@ -122,7 +122,7 @@ bench: # Run benchmarks, optionally against other binaries: make bench BENCH='kv
 # make also treats the test name as a target, so define it as a no-op.
 NAMES := $(if $(filter long,$(MAKECMDGOALS)),$(filter-out long,$(MAKECMDGOALS)))
 long: ## List the long-running tests, or run one: make long chaos LONG='-seed 1'
-	@GO=$(GO) ./scripts/long.sh $(NAMES) $(LONG)
+	@GO=$(GO) ./scripts/long.sh $(NAMES) $(LONG) $(if $(PEERS),-peers '$(PEERS)')
 $(filter-out browser,$(NAMES)): ; @:
 
 fuzz: # Run the fuzz tests, each for FUZZTIME: make fuzz FUZZTIME=5m FUZZ='FuzzAnswer FuzzFilter'

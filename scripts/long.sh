@@ -18,6 +18,7 @@ outage      go test ./internal/test/e2e/outage -count=1 -timeout=1h -long -v    
 snapshots   go run ./internal/test/bench/cmd snapshots            # save and restore a 1 GiB snapshot: time, memory and concurrent write rate (requires 8 GiB of disk and memory)
 mesh        go run ./internal/test/bench/cmd mesh                # time for an instance change to reach downstream proxies, with 5,000 services and 100 proxies
 fleet       go run ./internal/test/bench/cmd fleet               # load on three servers from 5,000 agents, when idle and after the leader or all servers are killed
+catalog     go run ./internal/test/bench/cmd catalog -rounds 1    # large lists, watches, memory and restart with 100,000 and 200,000 service instances (requires Linux; compare with PEERS=consul=PATH)
 growth      ./scripts/growth.sh                                # scaling to 1,000,000 keys and 10,000 services; generates the charts in docs/explanation/scalability.md
 calm        go run ./internal/test/bench/cmd calm -calm 1h        # leader elections during one hour at full load
 states      go test ./internal/state -count=1 -run TestRandomStates -v -states=1000   # save and restore randomly generated states

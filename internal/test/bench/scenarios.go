@@ -24,6 +24,7 @@ type Config struct {
 	Keys              int           // number of keys in the restart and memory scenarios
 	Watchers          int           // number of concurrent blocking queries
 	Services          int           // number in the scenario "register"; "services" has five times as many
+	Instances         []int         // catalog sizes in the scenario "catalog"
 	StabilityDuration time.Duration // duration of the scenario that counts elections
 	StateBytes        int64         // total size of the values in the scenario "snapshots"
 	Profiles          string        // directory for profiles of the agents; empty for none
@@ -35,6 +36,7 @@ func DefaultConfig() Config {
 	return Config{
 		Clients: []int{1, 16, 64, 256}, Duration: 5 * time.Second, Trials: 9,
 		Keys: 100_000, Watchers: 10_000, Services: 1000, StabilityDuration: 10 * time.Minute, StateBytes: largeState, Log: io.Discard,
+		Instances: []int{100_000, 200_000},
 	}
 }
 
@@ -74,6 +76,7 @@ func Scenarios() []Scenario {
 		{"services", "idle memory and CPU usage of an agent with many services and checks", Consul, false, benchManyServices},
 		{"calm", "leader elections under full load (see -calm)", Ctl, true, benchLeaderStability},
 		{"growth", "reads, writes, lists, snapshots, restarts and memory as the state grows to ten times -keys and -services", Ctl, true, benchGrowth},
+		{"catalog", "CPU time of large lists, traffic to a watching agent, memory and restart with a large catalog (see -instances)", Consul, true, benchCatalog},
 		{"snapshots", "saving and restoring a large snapshot: time, memory and concurrent write rate (see -state)", Ctl, true, benchSnapshots},
 	}
 }

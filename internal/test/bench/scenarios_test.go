@@ -97,6 +97,7 @@ func smallConfig(t *testing.T) Config {
 	c := DefaultConfig()
 	c.Dir, c.Log = t.TempDir(), testLog{t}
 	c.Clients, c.Duration, c.Trials, c.Keys, c.Watchers, c.Services, c.StabilityDuration, c.StateBytes = []int{4}, 200*time.Millisecond, 1, 500, 200, 50, time.Second, 4<<20
+	c.Instances = []int{400}
 	return c
 }
 

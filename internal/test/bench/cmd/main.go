@@ -81,10 +81,11 @@ func runServerScenarios(ctx context.Context, w *workspace, fs *flag.FlagSet, arg
 	fs.IntVar(&c.Watchers, "watchers", c.Watchers, "number of concurrent blocking queries")
 	fs.IntVar(&c.Services, "services", c.Services, "number of services in the register scenario; the services scenario uses "+
 		"five times as many")
+	instances := fs.String("instances", "100000,200000", "comma-separated numbers of service instances for the catalog scenario")
 	fs.DurationVar(&c.StabilityDuration, "calm", c.StabilityDuration, "duration of the calm scenario")
 	fs.Int64Var(&c.StateBytes, "state", c.StateBytes, "state size in bytes for the snapshots scenario")
 	fs.StringVar(&c.Profiles, "profiles", "", "directory to write ctl profiles to (CPU for kv, lists, health, dns and "+
-		"register; heap for memory, watchers and services); cannot be used with -peers")
+		"register; heap for memory, watchers, services and catalog); cannot be used with -peers")
 	peerList := fs.String("peers", "", "space-separated binaries to compare against, such as 'consul=PATH etcd=PATH'; any "+
 		"other name is treated as a ctl build")
 	rounds := fs.Int("rounds", 3, "number of times to run each scenario per binary when using -peers")
@@ -115,7 +116,10 @@ func runServerScenarios(ctx context.Context, w *workspace, fs *flag.FlagSet, arg
 	if err != nil {
 		return err
 	}
-	if c.Clients, err = parseClientCounts(*clients); err != nil {
+	if c.Clients, err = parseCounts("-clients", *clients); err != nil {
+		return err
+	}
+	if c.Instances, err = parseCounts("-instances", *instances); err != nil {
 		return err
 	}
 	peers, err := compare.ParsePeers(*peerList)
@@ -191,12 +195,12 @@ func selectScenarios(names []string) ([]bench.Scenario, error) {
 	return out, nil
 }
 
-func parseClientCounts(list string) ([]int, error) {
+func parseCounts(flagName, list string) ([]int, error) {
 	var out []int
 	for field := range strings.SplitSeq(list, ",") {
 		n, err := strconv.Atoi(strings.TrimSpace(field))
 		if err != nil || n < 1 {
-			return nil, fmt.Errorf("invalid -clients value %q: expected a list of positive numbers, such as 1,16,64", list)
+			return nil, fmt.Errorf("invalid %s value %q: expected a list of positive numbers, such as 1,16,64", flagName, list)
 		}
 		out = append(out, n)
 	}
