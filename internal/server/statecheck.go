@@ -6,6 +6,7 @@ import (
 	"crypto/sha256"
 	"errors"
 	"log/slog"
+	"slices"
 	"sync"
 	"time"
 
@@ -117,7 +118,7 @@ func (c *divergenceChecker) compareAndResetIfDiverged(ctx context.Context) {
 	var (
 		wg     sync.WaitGroup
 		mu     sync.Mutex
-		others = map[string]int{} // number of servers by their hash, if it differs from this server's
+		others = map[string][]string{} // IDs of the servers by their hash, if it differs from this server's
 		build  = gossip.Server{}
 	)
 	known := map[string]gossip.Server{}
@@ -139,12 +140,12 @@ func (c *divergenceChecker) compareAndResetIfDiverged(ctx context.Context) {
 			c.log.Error("another server's state differs from this server's", "server", known[p.ID].Name, "index", local.index)
 			mu.Lock()
 			defer mu.Unlock()
-			others[string(resp.Sum)]++
+			others[string(resp.Sum)] = append(others[string(resp.Sum)], p.ID)
 		})
 	}
 	wg.Wait()
-	for _, count := range others {
-		if count <= len(peers)/2 {
+	for _, ids := range others {
+		if !isMajorityOfVoters(ids, peers) {
 			continue
 		}
 		c.log.Error("rejoining as a new server and replicating all data because this server's state differs from the majority", "index", local.index)
@@ -153,4 +154,20 @@ func (c *divergenceChecker) compareAndResetIfDiverged(ctx context.Context) {
 		}
 		return
 	}
+}
+
+// isMajorityOfVoters reports whether the servers with the given IDs include a majority of the voters. Non-voters do not
+// count: read replicas that outnumber the voters must not make them discard their data.
+func isMajorityOfVoters(ids []string, peers []consensus.Server) bool {
+	lead := 0
+	for _, p := range peers {
+		switch {
+		case !p.Voter:
+		case slices.Contains(ids, p.ID):
+			lead++
+		default:
+			lead--
+		}
+	}
+	return lead > 0
 }
