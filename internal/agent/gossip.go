@@ -103,6 +103,7 @@ func gossipIdentity(rt *config.Runtime, nodeID string, server identity.Identity)
 	ident.ClusterID = server.Cluster
 	ident.RPCPort = int(rt.RPC.Advertise.Port())
 	ident.UseTLS = rt.TLS.InternalRPC.CertFile != ""
+	ident.NonVoter = rt.ReadReplica
 	ident.Bootstrap = rt.Expect == 1
 	if !ident.Bootstrap {
 		ident.Expect = rt.Expect

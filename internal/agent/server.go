@@ -63,6 +63,7 @@ func (a *Agent) initServer(rt *config.Runtime) (err error) {
 		Datacenter:       rt.Datacenter,
 		Advertise:        rt.RPC.Advertise.String(),
 		BootstrapExpect:  rt.Expect,
+		ReadReplica:      rt.ReadReplica,
 		JoinAddresses:    func() []string { return slices.Concat(rt.RetryJoin, a.cfg.Join, a.lan.PreviousMembers()) },
 		JoinSources:      a.joinSources,
 		LAN:              a.lan,

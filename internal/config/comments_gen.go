@@ -148,6 +148,7 @@ var comments = map[string]string{
 	"Config.RaftSnapshotInterval":             "How often to check whether a Raft snapshot is needed.",
 	"Config.RaftSnapshotThreshold":            "Number of new Raft log entries that triggers a snapshot. Lower values speed up restarts; higher values reduce disk I/O.",
 	"Config.RaftTrailingLogs":                 "Number of Raft log entries to retain after a snapshot, so that a lagging follower can catch up without installing the snapshot.",
+	"Config.ReadReplica":                      "Run this server as a read replica, which stores the cluster state and serves reads but does not vote. A read replica does not count toward quorum or bootstrap_expect. The leader sends every write to each replica.",
 	"Config.ReconnectTimeout":                 "How long a failed LAN member stays in the member list. The recommended minimum is 8h.",
 	"Config.ReconnectTimeoutWAN":              "How long a failed server in another datacenter stays in the member list. The recommended minimum is 8h.",
 	"Config.Recursors":                        "Upstream DNS servers that resolve queries for other domains. Each entry is an IP address or hostname with an optional port (default 53), or a go-sockaddr template. Hostnames are resolved for every query. Queries for the agent's own domains are never forwarded.",

@@ -44,6 +44,9 @@ type Config struct {
 	// Number of servers to wait for before electing the first leader of a new cluster. Must be the same on all servers.
 	// A value of 1 is the same as setting bootstrap to true.
 	BootstrapExpect int `key:"bootstrap_expect" default:"0" flag:"bootstrap-expect"`
+	// Run this server as a read replica, which stores the cluster state and serves reads but does not vote. A read
+	// replica does not count toward quorum or bootstrap_expect. The leader sends every write to each replica.
+	ReadReplica bool `key:"read_replica" default:"false" flag:"read-replica"`
 	// Datacenter name, converted to lowercase. It can contain letters, digits, dashes and underscores. Avoid
 	// underscores if you use TLS, because they are not valid in certificate names.
 	Datacenter string `key:"datacenter" default:"dc1" flag:"datacenter"`

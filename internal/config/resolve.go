@@ -230,6 +230,7 @@ func (r *resolver) resolveNodeName(hostname func() (string, error)) {
 
 func (r *resolver) resolveBootstrapExpect() {
 	switch {
+	case r.c.ReadReplica: // it may share a file that sets bootstrap_expect with the voters
 	case r.c.DevMode || r.c.Bootstrap:
 		r.rt.Expect = 1
 	case r.c.Server:

@@ -19,7 +19,7 @@ import (
 // roundTripCases contains a value other than the default for every typed key, as JSON.
 func roundTripCases() map[string]string {
 	return map[string]string{
-		"server": `true`, "bootstrap": `true`, "bootstrap_expect": `5`, "datacenter": `"dc7"`, "primary_datacenter": `"dc8"`,
+		"server": `true`, "bootstrap": `true`, "bootstrap_expect": `5`, "read_replica": `true`, "datacenter": `"dc7"`, "primary_datacenter": `"dc8"`,
 		"data_dir": `"/var/x"`, "node_name": `"n7"`, "node_id": `"d2b8d4bb-0f7c-4a6e-8f0e-3a3e8a0c1234"`, "disable_host_node_id": `false`,
 		"node_meta": `{"A":"b c"}`, "bind_addr": `"10.0.0.1"`, "client_addr": `"127.0.0.1 ::1"`, "advertise_addr": `"10.0.0.2"`,
 		"advertise_addr_ipv4": `"10.0.0.3"`, "advertise_addr_ipv6": `"fd00::3"`, "advertise_addr_wan": `"10.0.0.4"`,

@@ -119,6 +119,7 @@ func (v validator) validateServerAndBootstrap() {
 	case c.Bootstrap && !c.Server:
 		v.addProblem([]string{"bootstrap", "server"}, "set server = true, or remove this setting from client agents", "'bootstrap = true' requires 'server = true'")
 	}
+	v.validateReadReplica()
 	if c.BootstrapExpect > 1 && c.Server {
 		v.warnBootstrapExpect()
 	}
@@ -127,6 +128,22 @@ func (v validator) validateServerAndBootstrap() {
 	}
 	if !c.Server && len(c.RetryJoinWAN) > 0 {
 		v.addWarning("retry_join_wan", "ignored on client agents; only servers join other datacenters")
+	}
+}
+
+func (v validator) validateReadReplica() {
+	switch c := v.c; {
+	case !c.ReadReplica:
+	case !c.Server:
+		v.addProblem([]string{"read_replica", "server"}, "set server = true, or remove this setting from client agents",
+			"'read_replica = true' requires 'server = true'")
+	case c.DevMode:
+		v.addProblem([]string{"read_replica"}, "remove read_replica or -dev (dev mode always runs a single server)",
+			"'read_replica = true' not allowed in dev mode")
+	case c.Bootstrap:
+		v.addProblem([]string{"read_replica", "bootstrap", "bootstrap_expect"},
+			"remove bootstrap and bootstrap_expect, and list the voting servers in retry_join",
+			"a read replica cannot bootstrap a cluster ('bootstrap = true' or 'bootstrap_expect = 1')")
 	}
 }
 

@@ -49,7 +49,7 @@ type autopilotDelegate struct {
 // promotionPolicy decides which servers are promoted to voters. As in raft-autopilot, these are healthy servers that
 // have been stable for some time. If the number of voters is even, a healthy server is promoted immediately: the quorum
 // stays the same, and the failure tolerance grows by one. This matters after one of three servers was replaced, because
-// losing another one would stop the cluster.
+// losing another one would stop the cluster. Read replicas are never promoted, and are demoted if they are voters.
 type promotionPolicy struct {
 	raftautopilot.Promoter
 	// isResponsive reports whether the server with the given Raft ID responds to requests.
@@ -71,12 +71,14 @@ func (v promotionPolicy) FilterFailedServerRemovals(_ *raftautopilot.Config, _ *
 
 // CalculatePromotionsAndDemotions implements raftautopilot.Promoter.
 func (v promotionPolicy) CalculatePromotionsAndDemotions(c *raftautopilot.Config, s *raftautopilot.State) raftautopilot.RaftChanges {
-	changes := v.Promoter.CalculatePromotionsAndDemotions(c, s)
+	changes := nextDemotionStep(s) // autopilot takes it only in a pass without promotions
+	changes.Promotions = slices.DeleteFunc(v.Promoter.CalculatePromotionsAndDemotions(c, s).Promotions,
+		func(id raft.ServerID) bool { return isReplicaState(s.Servers[id]) })
 	if len(changes.Promotions) > 0 || len(s.Voters)%2 != 0 {
 		return changes
 	}
 	for id, server := range s.Servers {
-		if server.State == raftautopilot.RaftNonVoter && server.Health.Healthy {
+		if server.State == raftautopilot.RaftNonVoter && server.Health.Healthy && !isReplicaState(server) {
 			changes.Promotions = []raft.ServerID{id}
 			break
 		}
@@ -108,7 +110,7 @@ func (p *spacedRemovals) FilterFailedServerRemovals(
 }
 
 // guardedRaft is a Raft that checks voter changes before it makes them. It promotes only a server that is in the
-// configuration and responds:
+// configuration, responds and is not a read replica:
 //
 //   - Autopilot may decide on stale state. A server that was removed since must not be added again, so
 //     the change is bound to the index of the checked configuration.
@@ -116,8 +118,8 @@ func (p *spacedRemovals) FilterFailedServerRemovals(
 //     that has just died.
 type guardedRaft struct {
 	*raft.Raft
-	isResponsive   func(id raft.ServerID) bool
-	isActiveMember func(id raft.ServerID) bool // see [Server.respondsAndHasNotLeft]
+	probe          func(id raft.ServerID) (responds, readReplica bool) // see [Server.probeServer]
+	isActiveMember func(id raft.ServerID) bool                         // see [Server.respondsAndHasNotLeft]
 }
 
 // AddVoter implements raftautopilot.Raft.
@@ -127,12 +129,18 @@ func (p guardedRaft) AddVoter(id raft.ServerID, address raft.ServerAddress, _ ui
 		return rejectedFuture{err}
 	}
 	for _, s := range config.Configuration().Servers {
-		if s.ID == id {
-			if s.Suffrage != raft.Voter && !p.isResponsive(id) && !failpoint.On(failpoint.BlindChange) { // for a voter, only the address changes
+		if s.ID != id {
+			continue
+		}
+		if s.Suffrage != raft.Voter { // for a voter, only the address changes
+			switch responds, readReplica := p.probe(id); {
+			case readReplica:
+				return rejectedFuture{fmt.Errorf("cannot promote server %s to voter: it is a read replica", id)}
+			case !responds && !failpoint.On(failpoint.BlindChange):
 				return rejectedFuture{fmt.Errorf("cannot promote server %s to voter yet: it is not responding", id)}
 			}
-			return p.Raft.AddVoter(id, address, config.Index(), timeout)
 		}
+		return p.Raft.AddVoter(id, address, config.Index(), timeout)
 	}
 	return rejectedFuture{fmt.Errorf("cannot promote server %s to voter: it has been removed", id)}
 }
@@ -148,23 +156,47 @@ func (p guardedRaft) RemoveServer(id raft.ServerID, _ uint64, timeout time.Durat
 		return rejectedFuture{fmt.Errorf("cannot remove server %s: it is still responding and has not left", id)}
 	}
 	config := p.GetConfiguration()
-	if err := config.Error(); err != nil {
-		return rejectedFuture{err}
+	if err := p.checkQuorumWithout(config, id); err != nil {
+		return rejectedFuture{fmt.Errorf("cannot remove voter %s yet: %w", id, err)}
 	}
-	isVoter, remain := false, []raft.ServerID{}
+	return p.Raft.RemoveServer(id, config.Index(), timeout)
+}
+
+// DemoteVoter implements raftautopilot.Raft. It demotes only a server that confirms right now that it is a read
+// replica, and only if enough of the remaining voters respond.
+func (p guardedRaft) DemoteVoter(id raft.ServerID, _ uint64, timeout time.Duration) raft.IndexFuture {
+	if _, readReplica := p.probe(id); !readReplica {
+		return rejectedFuture{fmt.Errorf("cannot demote voter %s: it has not confirmed that it is a read replica", id)}
+	}
+	config := p.GetConfiguration()
+	if err := p.checkQuorumWithout(config, id); err != nil {
+		return rejectedFuture{fmt.Errorf("cannot demote voter %s yet: %w", id, err)}
+	}
+	return p.Raft.DemoteVoter(id, config.Index(), timeout)
+}
+
+// checkQuorumWithout fails if id is a voter and no majority of the other voters responds.
+func (p guardedRaft) checkQuorumWithout(config raft.ConfigurationFuture, id raft.ServerID) error {
+	if err := config.Error(); err != nil {
+		return err
+	}
+	votes, remain := false, []raft.ServerID{}
 	for _, s := range config.Configuration().Servers {
 		switch {
 		case s.Suffrage != raft.Voter:
 		case s.ID == id:
-			isVoter = true
+			votes = true
 		default:
 			remain = append(remain, s.ID)
 		}
 	}
-	if responsive := p.countResponsive(remain); isVoter && responsive < len(remain)/2+1 && !failpoint.On(failpoint.BlindChange) {
-		return rejectedFuture{fmt.Errorf("cannot remove voter %s yet: only %d of the %d remaining voters are responding", id, responsive, len(remain))}
+	if !votes || failpoint.On(failpoint.BlindChange) {
+		return nil
 	}
-	return p.Raft.RemoveServer(id, config.Index(), timeout)
+	if responsive := p.countResponsive(remain); responsive < len(remain)/2+1 {
+		return fmt.Errorf("only %d of the %d remaining voters are responding", responsive, len(remain))
+	}
+	return nil
 }
 
 // countResponsive probes the servers concurrently and returns how many respond.
@@ -175,7 +207,7 @@ func (p guardedRaft) countResponsive(ids []raft.ServerID) int {
 	)
 	for _, id := range ids {
 		wg.Go(func() {
-			if p.isResponsive(id) {
+			if responds, _ := p.probe(id); responds {
 				count.Add(1)
 			}
 		})
@@ -260,8 +292,10 @@ func (s *autopilotDelegate) FetchServerStats(ctx context.Context, servers map[ra
 // KnownServers implements raftautopilot.ApplicationIntegration.
 func (s *autopilotDelegate) KnownServers() map[raft.ServerID]*raftautopilot.Server {
 	known := map[raft.ServerID]*raftautopilot.Server{}
+	peers, _ := s.peers() // none after Raft has stopped, when autopilot can change nothing
 	for _, server := range s.servers() {
 		if p := s.toAutopilotServer(server); p != nil {
+			p.NodeType = autopilotNodeType(server, peers)
 			known[p.ID] = p
 		}
 	}
@@ -277,8 +311,8 @@ func (s *autopilotDelegate) toAutopilotServer(server gossip.Server) *raftautopil
 	p := &raftautopilot.Server{
 		ID: raft.ServerID(server.RaftID), Name: server.Name, Address: raft.ServerAddress(server.Addr),
 		NodeStatus: toAutopilotStatus(server.Status), Version: version, RaftVersion: server.RaftVersion,
-		NodeType: raftautopilot.NodeVoter, IsLeader: server.RaftID == s.id,
-		Meta: map[string]string{segmentKey: "", "consul-version": version},
+		IsLeader: server.RaftID == s.id,
+		Meta:     map[string]string{segmentKey: "", "consul-version": version},
 	}
 	return p
 }

@@ -29,6 +29,11 @@ func (noopFSM) Restore(io.ReadCloser) error         { return nil }
 
 func alwaysFalse(raft.ServerID) bool { return false }
 
+// probeAs returns a probe with the same result for every server.
+func probeAs(responds, readReplica bool) func(raft.ServerID) (bool, bool) {
+	return func(raft.ServerID) (bool, bool) { return responds, readReplica }
+}
+
 // newSingleNodeLeader returns the Raft of server "a", the leader and only server of a cluster.
 func newSingleNodeLeader(t *testing.T) (*raft.Raft, raft.ServerAddress) {
 	t.Helper()
@@ -54,7 +59,7 @@ func newSingleNodeLeader(t *testing.T) (*raft.Raft, raft.ServerAddress) {
 func TestDeadOrRemovedServerGetsNoVote(t *testing.T) {
 	t.Parallel()
 	r, address := newSingleNodeLeader(t)
-	dead := guardedRaft{r, func(raft.ServerID) bool { return false }, alwaysFalse}
+	dead := guardedRaft{r, probeAs(false, false), alwaysFalse}
 	if err := r.AddNonvoter("b", "b:1", 0, time.Minute).Error(); err != nil {
 		t.Fatal(err)
 	}
@@ -67,7 +72,7 @@ func TestDeadOrRemovedServerGetsNoVote(t *testing.T) {
 	if err := r.RemoveServer("b", 0, time.Minute).Error(); err != nil {
 		t.Fatal(err)
 	}
-	p := guardedRaft{r, func(raft.ServerID) bool { return true }, alwaysFalse}
+	p := guardedRaft{r, probeAs(true, false), alwaysFalse}
 	if err := p.AddVoter("removed", "removed:1", 0, time.Minute).Error(); err == nil {
 		t.Error("a server that was removed got a vote")
 	}
@@ -111,7 +116,7 @@ func TestReplacedServerInRaft(t *testing.T) {
 		},
 	}
 	s.pilot = sync.OnceValue(func() *raftautopilot.Autopilot {
-		return raftautopilot.New(guardedRaft{r, func(raft.ServerID) bool { return true }, alwaysFalse}, s)
+		return raftautopilot.New(guardedRaft{r, probeAs(true, false), alwaysFalse}, s)
 	})
 	for _, c := range []struct {
 		name  string
@@ -166,7 +171,8 @@ func TestPromotions(t *testing.T) {
 			"new": {State: raftautopilot.RaftNonVoter, Health: raftautopilot.ServerHealth{Healthy: healthy, StableSince: now.Add(-since)}},
 		}}
 		for i := range voters {
-			s.Voters = append(s.Voters, raft.ServerID(strconv.Itoa(i)))
+			id := raft.ServerID(strconv.Itoa(i))
+			s.Voters, s.Servers[id] = append(s.Voters, id), &raftautopilot.ServerState{State: raftautopilot.RaftVoter}
 		}
 		return s
 	}
@@ -243,14 +249,18 @@ func TestLastVoterWaitsForAnother(t *testing.T) {
 		{"a new server is not in the configuration yet", []consensus.Server{voter("a")}, "b", true},
 		{"the new server does not answer", []consensus.Server{voter("a"), {ID: "dead"}}, "", false},
 		{"another server has a vote", []consensus.Server{voter("a"), voter("b"), {ID: "c"}}, "b", false},
+		{"only a read replica would remain", []consensus.Server{voter("a"), {ID: "replica"}}, "replica", false},
+		{"a read replica and a new server", []consensus.Server{voter("a"), {ID: "replica"}}, "b", true},
 		{"this one is not in the configuration", []consensus.Server{{ID: "b"}}, "b", false},
 	} {
 		members := []gossip.Server{{RaftID: "a", Status: gossip.StatusAlive}, {RaftID: "left", Status: gossip.StatusLeft}}
 		if c.member != "" {
 			members = append(members, gossip.Server{RaftID: c.member, Status: gossip.StatusAlive})
 		}
-		if got := needsSuccessor(withPendingServers(c.servers, members), "a", func(id raft.ServerID) bool { return id != "dead" }); got != c.waits {
-			t.Errorf("%s: waits %t, want %t", c.name, got, c.waits)
+		probe := func(id raft.ServerID) (bool, bool) { return id != "dead", id == "replica" }
+		got, err := needsSuccessor(withPendingServers(c.servers, members), "a", probe)
+		if rejected := c.member == "replica"; got != c.waits || failure.Is(err, failure.Conflict) != rejected {
+			t.Errorf("%s: waits %t with error %v, want %t and an error: %t", c.name, got, err, c.waits, rejected)
 		}
 	}
 }
@@ -262,7 +272,7 @@ func TestRemovalThatWouldLoseQuorumIsRejected(t *testing.T) {
 	if err := r.AddVoter("dead", "dead:1", 0, time.Minute).Error(); err != nil {
 		t.Fatal(err)
 	}
-	p := guardedRaft{r, func(id raft.ServerID) bool { return id != "dead" }, alwaysFalse}
+	p := guardedRaft{r, func(id raft.ServerID) (bool, bool) { return id != "dead", false }, alwaysFalse}
 	if err := p.RemoveServer("a", 0, time.Minute).Error(); err == nil || !strings.Contains(err.Error(), "0 of the 1 remaining voters are responding") {
 		t.Errorf("the only living voter was removed: %v", err)
 	}
@@ -279,7 +289,7 @@ func TestActiveServerIsNotRemoved(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	p := guardedRaft{r, func(raft.ServerID) bool { return true }, func(id raft.ServerID) bool { return id == "stays" }}
+	p := guardedRaft{r, probeAs(true, false), func(id raft.ServerID) bool { return id == "stays" }}
 	if err := p.RemoveServer("stays", 0, time.Minute).Error(); err == nil {
 		t.Error("a server that responds and has not left was removed")
 	}

@@ -47,6 +47,8 @@ type bootstrapper struct {
 	expect int
 	format uint64 // newest log format that this version supports
 	log    *slog.Logger
+	// readReplica is Config.ReadReplica.
+	readReplica bool
 	// identity stores the promises and the cluster ID.
 	identity *identity.Store
 	// Server callbacks, which tests replace.
@@ -268,6 +270,9 @@ func (b *bootstrapper) handleProposal(req *bootstrapRequest) *bootstrapResponse 
 	}
 	if !slices.Contains(req.Servers, b.id) {
 		return &bootstrapResponse{Reason: "not included in the bootstrap proposal"}
+	}
+	if b.readReplica { // it has restarted since the proposer last probed it
+		return &bootstrapResponse{Reason: "a read replica cannot bootstrap a cluster"}
 	}
 	// Older versions send no cluster ID.
 	if err := b.identity.ReserveForCluster(cmp.Or(req.Cluster, "of server "+req.Proposer), promiseTTL); err != nil {

@@ -3,8 +3,10 @@ package server
 import (
 	"context"
 	"fmt"
+	"slices"
 	"time"
 
+	"github.com/ctl-sh/ctl/internal/cluster/consensus"
 	"github.com/ctl-sh/ctl/internal/state/clusterinfo"
 	"github.com/ctl-sh/ctl/internal/state/store"
 	"github.com/ctl-sh/ctl/internal/util/backoff"
@@ -55,7 +57,8 @@ func (s *Server) propagateClusterInfo(ctx context.Context, ready func()) error {
 	return nil
 }
 
-// persistClusterMembership stores the cluster ID, unless it is empty, and whether the cluster has other servers.
+// persistClusterMembership stores the cluster ID, unless it is empty, and whether the cluster has other servers that
+// could become the leader and restore this server's log.
 func (s *Server) persistClusterMembership(clusterID string) error {
 	if clusterID != "" {
 		if err := s.cfg.Identity.Join(clusterID, true); err != nil {
@@ -66,7 +69,10 @@ func (s *Server) persistClusterMembership(clusterID string) error {
 	if err != nil || len(peers) == 0 {
 		return nil // Raft is starting
 	}
-	return s.cfg.Identity.SetHasPeers(len(peers) > 1)
+	servers := s.Servers()
+	return s.cfg.Identity.SetHasPeers(slices.ContainsFunc(peers, func(p consensus.Server) bool {
+		return p.ID != s.id && (p.Voter || !isListedAsReplica(servers, p.ID))
+	}))
 }
 
 // votersInterval is how often the leader compares the number of voters with the recorded one.

@@ -18,12 +18,12 @@ import (
 
 // leaver removes this server from the cluster without interrupting clients.
 type leaver struct {
-	id           string // Raft ID
-	log          *slog.Logger
-	node         *consensus.Node
-	lan, wan     *gossip.Pool                       // wan may be nil
-	servers      func() ([]consensus.Server, error) // see [Server.raftAndPendingServers]
-	isResponsive func(raft.ServerID) bool
+	id       string // Raft ID
+	log      *slog.Logger
+	node     *consensus.Node
+	lan, wan *gossip.Pool                                     // wan may be nil
+	servers  func() ([]consensus.Server, error)               // see [Server.raftAndPendingServers]
+	probe    func(raft.ServerID) (responds, readReplica bool) // see [Server.probeServer]
 }
 
 // transferTimeout bounds how long a stopping leader tries to transfer leadership.
@@ -49,15 +49,18 @@ const removalTimeout = 15 * time.Second
 // stabilization time plus a few of its rounds.
 const successorTimeout = time.Minute
 
-// awaitAnotherVoter returns once another server is a voter, or if no other server can become one. After
-// successorTimeout it fails with failure.Conflict: the remaining servers would have the data, but could not elect a
-// leader.
+// awaitAnotherVoter returns once another server is a voter, or if no other server responds. After successorTimeout, or
+// if the others are read replicas, it fails with failure.Conflict: the remaining servers would have the data, but could
+// not elect a leader.
 func (d *leaver) awaitAnotherVoter(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, successorTimeout)
 	defer cancel()
 	for {
 		servers, err := d.servers()
-		if err != nil || !needsSuccessor(servers, d.id, d.isResponsive) {
+		if err != nil {
+			return err
+		}
+		if wait, err := needsSuccessor(servers, d.id, d.probe); !wait {
 			return err
 		}
 		if !backoff.Sleep(ctx, 200*time.Millisecond) {
@@ -67,13 +70,26 @@ func (d *leaver) awaitAnotherVoter(ctx context.Context) error {
 	}
 }
 
-// needsSuccessor reports whether leavingID is the only voter and there is a responsive non-voter.
-func needsSuccessor(servers []consensus.Server, leavingID string, isResponsive func(raft.ServerID) bool) bool {
+// needsSuccessor reports whether leavingID is the only voter and a responsive non-voter will be promoted. It fails if
+// leavingID is the only voter and only read replicas respond.
+func needsSuccessor(servers []consensus.Server, leavingID string, probe func(raft.ServerID) (bool, bool)) (bool, error) {
 	votes := slices.DeleteFunc(slices.Clone(servers), func(p consensus.Server) bool { return !p.Voter })
 	if len(votes) != 1 || votes[0].ID != leavingID {
-		return false
+		return false, nil
 	}
-	return slices.ContainsFunc(servers, func(p consensus.Server) bool { return p.ID != leavingID && isResponsive(raft.ServerID(p.ID)) })
+	var err error
+	for _, p := range servers {
+		if p.ID == leavingID {
+			continue
+		}
+		if responds, readReplica := probe(raft.ServerID(p.ID)); readReplica {
+			err = failure.New(failure.Conflict, "cannot leave: this server is the only voter, and the other servers are "+
+				"read replicas; add a server without read_replica, or stop the read replicas first")
+		} else if responds {
+			return true, nil
+		}
+	}
+	return false, err
 }
 
 // leaveCluster implements [Server.Leave].

@@ -28,6 +28,7 @@ func (p peerClient) ReadIndex(ctx context.Context, leader string, req consensus.
 
 // Term implements consensus.Peers.
 func (p peerClient) Term(ctx context.Context, addr string, req consensus.TermRequest) (consensus.TermReply, error) {
+	req.KnowsReplicas = true
 	resp, err := rpc.Call(ctx, p.pool, addr, methodTerm, &req)
 	if err != nil {
 		return consensus.TermReply{}, err

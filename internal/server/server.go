@@ -1,7 +1,6 @@
 package server
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"log/slog"
@@ -31,6 +30,7 @@ import (
 	"github.com/ctl-sh/ctl/internal/state/store"
 	"github.com/ctl-sh/ctl/internal/util/backoff"
 	"github.com/ctl-sh/ctl/internal/util/codec"
+	"github.com/ctl-sh/ctl/internal/util/failpoint"
 	"github.com/ctl-sh/ctl/internal/util/failure"
 	"github.com/ctl-sh/ctl/internal/util/lifecycle"
 	"github.com/ctl-sh/ctl/internal/util/logging"
@@ -47,6 +47,8 @@ type Config struct {
 	// BootstrapExpect is the number of servers that create a cluster together, unless one exists
 	// already. With 0 this server creates none.
 	BootstrapExpect int
+	// ReadReplica keeps this server a non-voter. It requires BootstrapExpect 0, and gossip.Identity.NonVoter in LAN.
+	ReadReplica bool
 	// JoinAddresses returns the addresses to join. If a cluster responds at one of them, this server does not bootstrap
 	// another.
 	JoinAddresses func() []string
@@ -145,13 +147,13 @@ func New(cfg Config) (*Server, error) {
 		pool:     cfg.Pool,
 	}
 	s.leaver = &leaver{
-		id:           s.id,
-		log:          s.log,
-		node:         s.node,
-		lan:          cfg.LAN,
-		wan:          cfg.WAN,
-		servers:      s.raftAndPendingServers,
-		isResponsive: s.isResponsive,
+		id:      s.id,
+		log:     s.log,
+		node:    s.node,
+		lan:     cfg.LAN,
+		wan:     cfg.WAN,
+		servers: s.raftAndPendingServers,
+		probe:   s.probeServer,
 	}
 	return s, nil
 }
@@ -218,6 +220,7 @@ func (s *Server) newBootstrapper() *bootstrapper {
 		id:                s.id,
 		dc:                s.cfg.Datacenter,
 		expect:            s.cfg.BootstrapExpect,
+		readReplica:       s.cfg.ReadReplica,
 		format:            s.db.NewestFormat(),
 		log:               s.log,
 		identity:          s.cfg.Identity,
@@ -260,7 +263,7 @@ func (s *Server) newAutopilotDelegate() *autopilotDelegate {
 		},
 	}
 	v.pilot = sync.OnceValue(func() *raftautopilot.Autopilot {
-		return raftautopilot.New(guardedRaft{s.node.Raft(), s.isResponsive, s.respondsAndHasNotLeft}, v,
+		return raftautopilot.New(guardedRaft{s.node.Raft(), s.probeServer, s.respondsAndHasNotLeft}, v,
 			raftautopilot.WithLogger(logging.NewHCLogger(s.log)),
 			raftautopilot.WithReconcileInterval(autopilotPassInterval),
 			raftautopilot.WithPromoter(&spacedRemovals{
@@ -288,23 +291,8 @@ func (s *Server) forceLeave(name string) {
 
 // isResponsive reports whether the server with the given Raft ID responds to an RPC within a second.
 func (s *Server) isResponsive(id raft.ServerID) bool {
-	if string(id) == s.id {
-		return true
-	}
-	servers, err := s.raftAndPendingServers()
-	if err != nil {
-		return false
-	}
-	ctx, cancel := context.WithTimeout(context.Background(), time.Second)
-	defer cancel()
-	for _, p := range servers {
-		if p.ID == string(id) {
-			addr := cmp.Or(s.roster.ConfirmedAddress(p.ID), p.Address)
-			reply, err := peerClient{s.cfg.Pool}.Term(ctx, addr, consensus.TermRequest{})
-			return err == nil && reply.ID == p.ID // another server may have the address
-		}
-	}
-	return false
+	responds, _ := s.probeServer(id)
+	return responds
 }
 
 // respondsAndHasNotLeft reports whether the server with the given Raft ID responds and has not reported that it has
@@ -346,10 +334,7 @@ func (s *Server) rpcHandlers() []rpc.Registration {
 				resp, err := s.node.HandleReadIndex(ctx, *req)
 				return &resp, err
 			}),
-		rpc.Handle(methodTerm, func(ctx context.Context, req *consensus.TermRequest) (*consensus.TermReply, error) {
-			resp, err := s.node.HandleTerm(ctx, *req)
-			return &resp, err
-		}),
+		rpc.Handle(methodTerm, s.handleTerm),
 		rpc.Handle(methodReplace,
 			func(ctx context.Context, req *consensus.ReplaceRequest) (*consensus.ReplaceReply, error) {
 				resp, err := s.node.HandleReplace(ctx, *req)
@@ -498,6 +483,9 @@ func (s *Server) Apply(ctx context.Context, typ uint8, body codec.Message) (any,
 
 // ReadBarrier implements query.Freshness.
 func (s *Server) ReadBarrier(ctx context.Context) error {
+	if failpoint.On(failpoint.StaleReplicaRead) && s.cfg.ReadReplica {
+		return nil
+	}
 	start := time.Now()
 	_, err := s.node.ReadBarrier(ctx)
 	if err == nil {
@@ -683,5 +671,5 @@ func serversFromMembers(members []gossip.Member) []gossip.Server {
 
 // Leave removes this server from the cluster: a leader transfers leadership, the other members are notified, and the
 // new leader removes it from Raft. The agent stops afterwards. The last voter first waits until another server is
-// promoted.
+// promoted, and cannot leave while only read replicas would remain.
 func (s *Server) Leave(ctx context.Context) error { return s.leaver.leaveCluster(ctx) }

@@ -21,7 +21,10 @@ type ReadIndexResponse struct {
 }
 
 // TermRequest requests a server's current term.
-type TermRequest struct{}
+type TermRequest struct {
+	// KnowsReplicas reports that the sender's version does not promote read replicas. The Node ignores it.
+	KnowsReplicas bool `msg:"k"`
+}
 
 // TermReply has the current term of the server ID, observed after the request arrived.
 type TermReply struct {
@@ -29,6 +32,8 @@ type TermReply struct {
 	Term uint64 `msg:"t"`
 	// Leads reports that the server is the leader in this term and its disk has not stalled.
 	Leads bool `msg:"l"`
+	// ReadReplica reports that the server is configured not to vote. The Node neither sets nor reads it.
+	ReadReplica bool `msg:"r"`
 }
 
 // ReplaceRequest requests a voter's agreement that the server ID becomes a candidate, because the leader is silent.

@@ -74,7 +74,7 @@ type Identity struct {
 	Expect int
 	// Bootstrap is whether the server was started with bootstrap.
 	Bootstrap bool
-	// NonVoter is whether the server never votes.
+	// NonVoter is whether the server is configured as a read replica.
 	NonVoter bool
 	// ACLs is whether ACLs are enabled.
 	ACLs bool
@@ -183,7 +183,7 @@ type Server struct {
 	Expect int
 	// Bootstrap is whether the server was started with bootstrap.
 	Bootstrap bool
-	// NonVoter is whether the server never votes.
+	// NonVoter is whether the server is configured as a read replica.
 	NonVoter bool
 	// ACLs is whether ACLs are enabled.
 	ACLs bool

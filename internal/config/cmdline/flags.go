@@ -56,7 +56,6 @@ func flagsWithoutConfigField() []struct{ flag, key string } {
 		{"join", "start_join"},
 		{"join-wan", "start_join_wan"},
 		{"primary-gateway", "primary_gateways"},
-		{"read-replica", "read_replica"},
 		{"non-voting-server", "non_voting_server"},
 		{"partition", "partition"},
 		{"segment", "segment"},

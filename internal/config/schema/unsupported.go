@@ -207,8 +207,6 @@ func testOnlyKeySpecs() []keySpec {
 
 func enterpriseKeySpecs() []keySpec {
 	return []keySpec{
-		{"read_replica", Bool, reloadNo, "false", "Run the server as a non-voting read replica."},
-		{"non_voting_server", Bool, reloadNo, "false", "Deprecated alias for read_replica."},
 		{"license_path", String, reloadNo, "", "Path to the license file."},
 		{"license_poll_base_time", Duration, reloadNo, "", "Initial interval between attempts to get the license."},
 		{"license_poll_max_time", Duration, reloadNo, "", "Maximum interval between attempts to get the license."},
@@ -243,6 +241,7 @@ func deprecatedAliases() []alias {
 	return []alias{
 		{old: "start_join", key: "retry_join", kind: Strings},
 		{old: "start_join_wan", key: "retry_join_wan", kind: Strings},
+		{old: "non_voting_server", key: "read_replica", kind: Bool},
 		{old: "ui", key: "ui_config.enabled", kind: Bool},
 		{old: "ui_dir", key: "ui_config.dir", kind: String},
 		{old: "ui_content_path", key: "ui_config.content_path", kind: String},

@@ -47,6 +47,7 @@ var chapters = []chapter{
 
 	{"add-and-remove-servers.md", "From one server to three", func(s *howToCluster) { s.startServers(1); s.installConfig(1, "server02", "server03") }, serverNames(1, 2, 3)},
 	{"add-and-remove-servers.md", "From three servers to five", func(s *howToCluster) { s.startServers(3); s.installConfig(3, "server04", "server05") }, serverNames(1, 2, 3, 4, 5)},
+	{"add-and-remove-servers.md", "Add a read replica", func(s *howToCluster) { s.startServers(3); s.installConfig(3, "server04") }, serverNames(1, 2, 3, 4)},
 	{"add-and-remove-servers.md", "Remove servers", func(s *howToCluster) { s.startServers(3) }, serverNames(1)},
 	{"add-and-remove-servers.md", "Move to new hosts", func(s *howToCluster) { s.startServers(1); s.installConfig(1, "server02") }, serverNames(2)},
 	{"add-and-remove-servers.md", "Join a server that bootstrapped by mistake", func(s *howToCluster) { s.startServers(1); s.startStandaloneServer("server04") }, serverNames(1, 4)},

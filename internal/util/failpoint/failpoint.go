@@ -51,6 +51,10 @@ const (
 	// SeparateUnlock makes the leader unlock an expired session's keys in separate log entries, before the one that
 	// destroys the session.
 	SeparateUnlock = "separate-unlock"
+	// PromotedReplica makes the leader promote read replicas like other servers.
+	PromotedReplica = "promoted-replica"
+	// StaleReplicaRead makes a read replica serve default reads without waiting for a read index.
+	StaleReplicaRead = "stale-replica-read"
 	// LocalResponse makes a server serve requests for an unreachable datacenter from its own state.
 	LocalResponse = "own-answer"
 	// RemoteStaleRead makes the queried server serve default reads from other datacenters without waiting for a read
@@ -69,7 +73,8 @@ const (
 // Names returns all faults in a fixed order.
 func Names() []string {
 	return append([]string{StaleRead, EarlyAck, LostWakeup, TrustedLeader, EarlyVote, CertainFailure, LostEnd, LooseApply,
-		EarlyRead, RetriedWrite, AnyCluster, LooseAbandon, BlindChange, InheritedDeadline, SeparateUnlock},
+		EarlyRead, RetriedWrite, AnyCluster, LooseAbandon, BlindChange, InheritedDeadline, SeparateUnlock,
+		PromotedReplica, StaleReplicaRead},
 		CrossDatacenterNames()...)
 }
 

@@ -210,6 +210,7 @@ type clusterState struct {
 	Servers                    map[string]serverState
 	Leader                     string
 	Voters                     []string
+	ReadReplicas               []string `json:",omitempty"`
 }
 
 func (a *operatorAPI) handleGetAutopilotState(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
@@ -220,7 +221,7 @@ func (a *operatorAPI) handleGetAutopilotState(ctx context.Context, r *httpapi.Re
 	if err != nil {
 		return nil, err
 	}
-	body := clusterState{h.Healthy, h.FailureTolerance, h.FailureTolerance, make(map[string]serverState), "", make([]string, 0, len(h.Voters))}
+	body := clusterState{h.Healthy, h.FailureTolerance, h.FailureTolerance, make(map[string]serverState), "", make([]string, 0, len(h.Voters)), nil}
 	known, public := a.gossipServersByRaftID(), h.publicIDsByRaftID()
 	body.Leader = public[h.Leader]
 	for _, id := range h.Voters {
@@ -235,6 +236,7 @@ func (a *operatorAPI) handleGetAutopilotState(ctx context.Context, r *httpapi.Re
 		}
 		if row.ReadReplica {
 			row.NodeType = "read-replica"
+			body.ReadReplicas = append(body.ReadReplicas, row.ID)
 		}
 		body.Servers[row.ID] = row
 	}

@@ -104,7 +104,7 @@ func newFixture(t *testing.T) *fixture {
 		Cluster: fakeCluster{peers: []string{}},
 		LANKeys: &fakeKeyPool{},
 		Servers: func() []gossip.Server {
-			return []gossip.Server{{ID: "id-1", RaftID: "id-1", Name: "n1", RaftVersion: 3}, {ID: "new-node-id", RaftID: "id-2", Name: "n2", NonVoter: true}}
+			return []gossip.Server{{ID: "id-1", RaftID: "id-1", Name: "n1", RaftVersion: 3}, {ID: "new-node-id", RaftID: "id-2", Name: "n2"}}
 		},
 		Health: func(context.Context) (operatorapi.Health, error) { return f.health, nil },
 		LastIndexes: func(context.Context) map[string]uint64 {
@@ -146,7 +146,7 @@ const (
 		`{"ID":"id-2","Name":"n2","Address":"10.0.0.2:8300","SerfStatus":"alive","Version":"1.21.4","Leader":false,"LastContact":"20ms","LastTerm":2,"LastIndex":28,"Healthy":true,"Voter":true,"StableSince":"2026-11-23T08:00:00Z"}]}`
 	stateBody = `{"Healthy":true,"FailureTolerance":1,"OptimisticFailureTolerance":1,"Servers":{` +
 		`"id-1":{"ID":"id-1","Name":"n1","Address":"10.0.0.1:8300","NodeStatus":"alive","Version":"1.21.4","LastContact":"0s","LastTerm":2,"LastIndex":30,"Healthy":true,"StableSince":"2026-11-23T08:00:00Z","ReadReplica":false,"Status":"leader","Meta":{"consul-version":"1.21.4"},"NodeType":"voter"},` +
-		`"id-2":{"ID":"id-2","Name":"n2","Address":"10.0.0.2:8300","NodeStatus":"alive","Version":"1.21.4","LastContact":"20ms","LastTerm":2,"LastIndex":28,"Healthy":true,"StableSince":"2026-11-23T08:00:00Z","ReadReplica":true,"Status":"voter","Meta":null,"NodeType":"read-replica"}},` +
+		`"id-2":{"ID":"id-2","Name":"n2","Address":"10.0.0.2:8300","NodeStatus":"alive","Version":"1.21.4","LastContact":"20ms","LastTerm":2,"LastIndex":28,"Healthy":true,"StableSince":"2026-11-23T08:00:00Z","ReadReplica":false,"Status":"voter","Meta":null,"NodeType":"voter"}},` +
 		`"Leader":"id-1","Voters":["id-1","id-2"]}`
 	defaults = `{"CleanupDeadServers":true,"LastContactThreshold":"200ms","MaxTrailingLogs":250,"MinQuorum":0,"ServerStabilizationTime":"10s",` +
 		`"RedundancyZoneTag":"","DisableUpgradeMigration":false,"UpgradeVersionTag":"","CreateIndex":0,"ModifyIndex":0}`
@@ -365,11 +365,32 @@ func TestRemovalReducesExpectedVoters(t *testing.T) {
 	f := newFixture(t)
 	storetest.Apply(t, f.state.db, 1, clusterinfo.TypeChange, &clusterinfo.Change{ID: "a", Format: 2})
 	storetest.Apply(t, f.state.db, 2, clusterinfo.TypeResize, &clusterinfo.Resize{Voters: 5})
-	if w := f.do(t, "DELETE", "/v1/operator/raft/peer?id=id-3", ""); w.Code != 200 {
-		t.Fatal(w.Body)
+	for _, c := range []struct {
+		id      string
+		reduced bool
+	}{{"id-3", false}, {"id-2", true}} { // id-3 is not a voter
+		if w := f.do(t, "DELETE", "/v1/operator/raft/peer?id="+c.id, ""); w.Code != 200 {
+			t.Fatal(w.Body)
+		}
+		tx, _ := f.state.db.Read()
+		if now, err := clusterinfo.Get(nil, tx); err != nil || (now.Voters <= 2) != c.reduced {
+			t.Errorf("after removing %s: %+v, %v; want fewer voters: %t", c.id, now, err, c.reduced)
+		}
 	}
-	tx, _ := f.state.db.Read()
-	if now, err := clusterinfo.Get(nil, tx); err != nil || now.Voters != 2 {
-		t.Errorf("%+v, %v; want 2 voters", now, err)
+}
+
+func TestReadReplica(t *testing.T) {
+	f := newFixture(t)
+	f.config.Servers = func() []gossip.Server { return []gossip.Server{{RaftID: "id-3", NonVoter: true}} }
+	f.health.Servers = append(f.health.Servers, operatorapi.ServerHealth{ID: "id-3", Status: "non-voter"})
+	state := f.do(t, "GET", "/v1/operator/autopilot/state", "").Body.String()
+	want := `"ReadReplica":true,"Status":"non-voter","Meta":null,"NodeType":"read-replica"}},` +
+		`"Leader":"id-1","Voters":["id-1","id-2"],"ReadReplicas":["id-3"]}`
+	if !strings.HasSuffix(state, want) {
+		t.Errorf("state is %s, want it to end with %s", state, want)
+	}
+	w := f.do(t, "POST", "/v1/operator/raft/transfer-leader?id=id-3", "")
+	if want := `server "id-3" is a read replica and cannot become the leader`; w.Body.String() != want || len(f.raft.calls) > 0 {
+		t.Errorf("transfer to a read replica: got %q and the calls %v, want %q and none", w.Body, f.raft.calls, want)
 	}
 }

@@ -94,6 +94,9 @@ func (a *operatorAPI) handleTransferLeader(ctx context.Context, r *httpapi.Reque
 		if err != nil {
 			return nil, err
 		}
+		if a.gossipServersByRaftID()[s.ID].NonVoter {
+			return nil, failure.Newf(failure.Invalid, "server %q is a read replica and cannot become the leader", id)
+		}
 		id = s.ID
 	}
 	leader := a.Raft.Leadership().Get().LeaderID
@@ -127,7 +130,7 @@ func (a *operatorAPI) handleRemoveRaftPeer(ctx context.Context, r *httpapi.Reque
 	if err != nil {
 		return nil, err
 	}
-	if err := a.Raft.RemoveServer(ctx, s.ID); err != nil {
+	if err := a.Raft.RemoveServer(ctx, s.ID); err != nil || !s.Voter {
 		return nil, err
 	}
 	return nil, a.reduceExpectedVoters(ctx)
