@@ -6,6 +6,14 @@ const (
 	RoleClient = "node"
 )
 
+// TagReadReplica is the gossip tag that has the value "1" on a read replica.
+const TagReadReplica = "read_replica"
+
+// IsReadReplica reports whether a member with these gossip tags is a read replica.
+func IsReadReplica(tags map[string]string) bool {
+	return tags["role"] == RoleServer && tags[TagReadReplica] == "1"
+}
+
 // Reasons why one agent cannot read another's gossip messages, from the reporting agent's point of view.
 const (
 	RejectedOtherKey    = "other-key"    // encrypted with a key that this agent does not have

@@ -75,7 +75,7 @@ func (s *Servers) DescribeMissing() []string {
 func (s *Servers) PendingVoters() []string {
 	var list []string
 	for _, p := range s.Raft {
-		if !p.Voter && s.Wanted > s.Voters {
+		if !p.Voter && s.Wanted > s.Voters && !slices.Contains(s.ReadReplicas, p.Node) {
 			list = append(list, p.Node)
 		}
 	}

@@ -63,6 +63,9 @@ func ListMembers(client *consulapi.Client, q *consulapi.QueryOptions) ([]*consul
 	for _, s := range servers {
 		if m := members[s.Node.Node]; m != nil {
 			m.Addr, m.Tags["role"], m.Tags["port"] = s.Node.Address, api.RoleServer, strconv.Itoa(s.Service.Port)
+			if s.Service.Meta["read_replica"] == "true" {
+				m.Tags[api.TagReadReplica] = "1"
+			}
 		}
 	}
 	return slices.Collect(maps.Values(members)), nil

@@ -44,6 +44,8 @@ type Servers struct {
 	Missing []*Server
 	// Removed lists servers that are no longer in Raft, if there are fewer voters than wanted.
 	Removed []string
+	// ReadReplicas lists the names of the non-voters that will never be promoted.
+	ReadReplicas []string `json:",omitempty"`
 	// Hidden means that ACLs hide the gossip member of a voter, so that Alive and Wanted may be wrong. Alive is an
 	// upper bound.
 	Hidden bool `json:",omitempty"`
@@ -61,10 +63,10 @@ type Servers struct {
 // indexes show it.
 func EvaluateServers(servers []*Server, members []Member, minQuorum int, filtered bool) *Servers {
 	s := &Servers{}
-	up, visible := map[string]bool{}, map[string]bool{}
+	up, visible, replica := map[string]bool{}, map[string]bool{}, map[string]bool{}
 	expect, by := 0, "bootstrap_expect"
 	for i := range members {
-		visible[members[i].Name] = true
+		visible[members[i].Name], replica[members[i].Name] = true, api.IsReadReplica(members[i].Tags)
 		if m := &members[i]; m.Alive && m.isServer() {
 			up[m.Name], up[m.Tags["id"]], up[m.Tags["raft_id"]] = true, true, true
 			n, _ := strconv.Atoi(m.Tags["expect"]) // 0 without the tag
@@ -84,6 +86,9 @@ func EvaluateServers(servers []*Server, members []Member, minQuorum int, filtere
 		hidden := filtered && !visible[p.Node]
 		switch {
 		case !p.Voter:
+			if replica[p.Node] {
+				s.ReadReplicas = append(s.ReadReplicas, p.Node)
+			}
 			continue
 		case (up[p.ID] || up[p.Node] || hidden) && (p.LastIndex > 0 || !indexed):
 			s.Alive++
@@ -103,7 +108,7 @@ func EvaluateServers(servers []*Server, members []Member, minQuorum int, filtere
 	}
 	if s.Wanted > s.Voters {
 		for i := range members {
-			if m := &members[i]; m.isServer() && !m.Alive && !known[m.Name] {
+			if m := &members[i]; m.isServer() && !m.Alive && !known[m.Name] && !replica[m.Name] {
 				s.Removed = append(s.Removed, m.Name)
 			}
 		}
@@ -115,7 +120,7 @@ func EvaluateServers(servers []*Server, members []Member, minQuorum int, filtere
 // Equal reports whether both states are the same.
 func (s *Servers) Equal(o *Servers) bool {
 	return s.Voters == o.Voters && s.Alive == o.Alive && s.Wanted == o.Wanted && s.Hidden == o.Hidden &&
-		slices.Equal(s.Removed, o.Removed) &&
+		slices.Equal(s.Removed, o.Removed) && slices.Equal(s.ReadReplicas, o.ReadReplicas) &&
 		slices.EqualFunc(s.Missing, o.Missing, func(a, b *Server) bool { return a.ID == b.ID })
 }
 

@@ -33,6 +33,12 @@ func withPeakVoters(members []Member, voters string) []Member {
 	return members
 }
 
+// lastAsReplica makes the last member a read replica.
+func lastAsReplica(members []Member) []Member {
+	members[len(members)-1].Tags["read_replica"] = "1"
+	return members
+}
+
 func TestEvaluateServers(t *testing.T) {
 	const alive, left, failed = true, false, false
 	for _, c := range []struct {
@@ -55,6 +61,8 @@ func TestEvaluateServers(t *testing.T) {
 		{"it is larger than it must be", makeVoters(9, 9, 9), makeMembers(1, alive, alive, alive), 1, OK, "3 of 3 servers, failure tolerance 1", ""},
 		{"it has grown from one to five, and two were lost", makeVoters(9, 9, 9), withPeakVoters(makeMembers(1, alive, alive, alive, left, left), "5"), 0, Warning, "3 of 5 servers, failure tolerance 1", "s4 s5"},
 		{"and the operator has set three", makeVoters(9, 9, 9), withPeakVoters(makeMembers(1, alive, alive, alive, left, left), "5"), 3, OK, "3 of 3 servers, failure tolerance 1", ""},
+		{"a read replica has failed", append(makeVoters(9, 9, 9), &Server{ID: "id4", Node: "s4"}), lastAsReplica(makeMembers(3, alive, alive, alive, failed)), 0, OK, "3 of 3 servers, failure tolerance 1", ""},
+		{"a voter and a read replica were removed", makeVoters(9, 9), lastAsReplica(makeMembers(3, alive, alive, left, left)), 0, Warning, "2 of 3 servers, failure tolerance 0", "s3"},
 		{"one server", makeVoters(9), makeMembers(1, alive), 0, OK, "1 of 1 servers, failure tolerance 0", ""},
 		{"not started yet", makeVoters(), makeMembers(3, alive), 0, Critical, "no voting servers yet", ""},
 	} {

@@ -66,7 +66,7 @@ func FieldsForKind(kind string) []Field {
 	case "key":
 		return []Field{{"Key", "full key name; prefixes end with a slash", false}}
 	case "server":
-		return []Field{{"Node", "name", false}, {"ID", "ID", false}, {"Address", "Raft address", false}, {"Role", "leader, voter or non-voter", false}, {"Version", "version, if known", false}}
+		return []Field{{"Node", "name", false}, {"ID", "ID", false}, {"Address", "Raft address", false}, {"Role", "leader, voter, non-voter or read replica", false}, {"Version", "version, if known", false}}
 	}
 	return commonFields
 }
@@ -141,6 +141,8 @@ func RaftRole(p *source.Peer) string {
 	switch {
 	case p.Leader:
 		return "leader"
+	case p.ReadReplica:
+		return "read replica"
 	case p.Voter:
 		return "voter"
 	}

@@ -389,6 +389,7 @@ func (c *Cluster) OrderPeers() {
 		if p.Match > 0 && leaderIndex > p.Match {
 			p.Gap = leaderIndex - p.Match
 		}
+		p.ReadReplica = !p.Voter && c.Voting != nil && slices.Contains(c.Voting.ReadReplicas, p.Name)
 		p.Ended = c.Voting != nil && slices.ContainsFunc(c.Voting.Missing, func(s *health.Server) bool { return s.ID == p.ID })
 	}
 	slices.SortFunc(c.Peers, func(a, b *Peer) int {
@@ -420,6 +421,8 @@ func (c *Cluster) EvaluateVotersFromGossip() {
 type Peer struct {
 	ID, Name, Address string
 	Voter, Leader     bool
+	// ReadReplica is whether the server is a non-voter that will never be promoted.
+	ReadReplica bool `json:",omitempty"`
 	// Serf is the state in the gossip pool: alive, failed, left, or "".
 	Serf    string
 	Version string

@@ -24,7 +24,7 @@ const (
 
 // allChecks lists the checks in report order.
 var allChecks = []func(*clusterState) []finding{
-	checkFailedJoins, checkUnreachableAgents, checkLeader, checkGossipKeys, checkNameConflicts, checkTooFewServers, checkStaleRaftPeers, checkFailedMembers, checkAutopilotHealth, checkGossipConnectivity, checkMembershipAgreement, checkRetryJoinAddresses, checkMixedVersions,
+	checkFailedJoins, checkUnreachableAgents, checkLeader, checkGossipKeys, checkNameConflicts, checkTooFewServers, checkVotingReplicas, checkStaleRaftPeers, checkFailedMembers, checkAutopilotHealth, checkGossipConnectivity, checkMembershipAgreement, checkRetryJoinAddresses, checkMixedVersions,
 	checkClockSkew, plainGossip.findExposedAgents, checkRemoteScriptChecks, plainHTTP.findExposedAgents, checkBrowserAccess, unverifiedRPC.findExposedAgents, unverifiedHTTPS.findExposedAgents, checkCertificateExpiry, checkDisks,
 	checkServiceHealth, checkBlockedRegistrations, checkEmptyServiceSubsets, checkScheduledSnapshots, checkFederatedDatacenters, checkPeerings,
 }
@@ -105,7 +105,7 @@ func (c *clusterState) diagnoseNoLeader(evidence []string) finding {
 	if c.servers == nil || len(c.servers.Raft) == 0 {
 		servers, expect := 0, ""
 		for _, m := range c.localDCViews()[0].members {
-			if m.Tags["role"] == api.RoleServer && m.Status == statusAlive {
+			if m.Tags["role"] == api.RoleServer && m.Status == statusAlive && !api.IsReadReplica(m.Tags) {
 				servers++
 				expect = max(expect, m.Tags["expect"])
 			}
@@ -188,6 +188,11 @@ func (c *clusterState) memberForRaftPeer(s *health.Server) *consulapi.AgentMembe
 // raftID returns a server's Raft ID: its raft_id tag if set, otherwise its node ID.
 func raftID(m *consulapi.AgentMember) string { return cmp.Or(m.Tags["raft_id"], m.Tags["id"]) }
 
+// isVoter reports whether the Raft configuration is known and has the member as a voter.
+func (c *clusterState) isVoter(m *consulapi.AgentMember) bool {
+	return c.servers != nil && slices.ContainsFunc(c.servers.Raft, func(s *health.Server) bool { return s.Voter && s.ID == raftID(m) })
+}
+
 // replacementForRaftPeer returns the live server at the address of a Raft peer that is no longer a member, or nil.
 func (c *clusterState) replacementForRaftPeer(s *health.Server) *consulapi.AgentMember {
 	for _, m := range c.raftFrom.members {
@@ -231,10 +236,14 @@ func checkStaleRaftPeers(c *clusterState) []finding {
 		if m != nil && (m.Status == statusAlive || m.Status == statusFailed) || m == nil && c.raftFrom.filtered {
 			continue
 		}
+		replacedImpact, impact := "still counts toward quorum", "counts toward quorum but never votes"
+		if !s.Voter {
+			replacedImpact, impact = "has not been removed yet", "is a non-voter and does not affect quorum"
+		}
 		if by := c.replacementForRaftPeer(s); m == nil && by != nil {
 			list = append(list, finding{
 				warning, "stale-peer", by.Name, fmt.Sprintf("%s was replaced. The new server is joining Raft, and the old "+
-					"peer still counts toward quorum.", by.Name),
+					"peer %s.", by.Name, replacedImpact),
 				[]string{fmt.Sprintf("the Raft configuration lists %s at %s (voter: %t)", s.ID, s.Address, s.Voter), fmt.Sprintf("the server at that address now has ID %s", raftID(by))},
 				"The leader normally removes the old peer within seconds. If this persists, check that the cluster has a " +
 					"leader, and run `ctl monitor` on the leader to see the error.",
@@ -249,7 +258,7 @@ func checkStaleRaftPeers(c *clusterState) []finding {
 			fix += ", " + restoreQuorumAdvice
 		}
 		list = append(list, finding{
-			warning, "stale-peer", raftPeerName(s, m), fmt.Sprintf("%s is a stale Raft peer: it counts toward quorum but never votes.", raftPeerName(s, m)),
+			warning, "stale-peer", raftPeerName(s, m), fmt.Sprintf("%s is a stale Raft peer: it %s.", raftPeerName(s, m), impact),
 			[]string{fmt.Sprintf("the Raft configuration lists %s at %s (voter: %t)", s.ID, s.Address, s.Voter), fmt.Sprintf("gossip status: %s, according to %s", memberStatusName(m), c.raftFrom.nameAndAddress())},
 			fix + ".",
 		})
@@ -278,7 +287,9 @@ func checkFailedMembers(c *clusterState) []finding {
 		for _, v := range o.failed {
 			f.Evidence = append(f.Evidence, fmt.Sprintf("%s reports %s (%s) as failed", v.nameAndAddress(), m.Name, m.Addr))
 		}
-		if m.Tags["role"] == api.RoleServer {
+		if api.IsReadReplica(m.Tags) && !c.isVoter(m) {
+			f.Summary = fmt.Sprintf("Read replica %s has failed. This does not affect failure tolerance.", m.Name)
+		} else if m.Tags["role"] == api.RoleServer {
 			f.Summary = fmt.Sprintf("Server %s has failed.", m.Name)
 			if c.servers == nil || !c.servers.HasQuorum() {
 				f.Severity = critical
@@ -290,10 +301,10 @@ func checkFailedMembers(c *clusterState) []finding {
 				}
 				f.Evidence = append(f.Evidence, text)
 			}
-			if id := raftID(m); id != "" && c.servers != nil && slices.ContainsFunc(c.servers.Raft, func(s *health.Server) bool { return s.ID == id }) {
+			if c.isVoter(m) {
 				f.Evidence = append(f.Evidence, "the server is still a Raft peer and counts toward quorum")
 				if c.hasLeader() {
-					f.Fix += ". If it is still a Raft peer after that, run " + removeRaftPeerAdvice(id)
+					f.Fix += ". If it is still a Raft peer after that, run " + removeRaftPeerAdvice(raftID(m))
 				} else {
 					f.Fix = fmt.Sprintf("Restart the agent on %s with its existing data directory, or restore its network "+
 						"connectivity. If the server is permanently lost, %s", m.Name, restoreQuorumAdvice)

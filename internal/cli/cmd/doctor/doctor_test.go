@@ -140,6 +140,36 @@ func TestHealthyClusterHasNoFindings(t *testing.T) {
 	}
 }
 
+func TestReadReplica(t *testing.T) {
+	replica := func(i, status int) string {
+		return strings.Replace(serverMemberJSON(i, status), `"expect":"3"`, `"read_replica":"1"`, 1)
+	}
+	voters := serverMemberJSON(1, 1) + "," + serverMemberJSON(2, 1)
+	const peer = `,{"ID":"id4","Node":"s4","Address":"10.0.0.4:8300"}`
+	twoVoters := clitest.Response{Body: strings.Replace(raftResponse("").Body, `3:8300","Voter":true`, `3:8300"`, 1)}
+	for _, c := range []struct {
+		name           string
+		members        clitest.Response
+		raft           clitest.Response
+		found          string
+		text, omitText string
+	}{
+		{"healthy", jsonArrayResponse(voters, serverMemberJSON(3, 1), replica(4, 1)), raftResponse(peer), "", "", "s4"},
+		{"failed", jsonArrayResponse(voters, serverMemberJSON(3, 1), replica(4, 4)), raftResponse(peer),
+			"warning member/s4", "Read replica s4 has failed", "quorum"},
+		{"left", jsonArrayResponse(voters, serverMemberJSON(3, 1), replica(4, 3)), raftResponse(peer),
+			"warning stale-peer/s4", "does not affect quorum", "toward quorum"},
+		{"still a voter", jsonArrayResponse(voters, replica(3, 1)), raftResponse(""), "warning server/s3", "still a voter", "failed"},
+		{"no substitute for a voter", jsonArrayResponse(voters, replica(3, 1)), twoVoters, "warning servers", "2 of 3", "not yet voting"},
+	} {
+		r, _ := runDoctor(t, healthyResponses(responses{membersURL: c.members, raftURL: c.raft}))
+		text := fmt.Sprint(r.Findings)
+		if r.findingNames() != c.found || !strings.Contains(text, c.text) || strings.Contains(text, c.omitText) {
+			t.Errorf("%s: got %s, want %q with %q and without %q", c.name, text, c.found, c.text, c.omitText)
+		}
+	}
+}
+
 // TestEveryFinding causes one problem per case. doctor must report exactly this problem, with its
 // evidence and its fix.
 func TestEveryFinding(t *testing.T) {
@@ -614,7 +644,7 @@ func TestOutputFormats(t *testing.T) {
 		"-o name": "certificate/root\nstale-peer/id9\n",
 		"-o table": "Severity  Check        Subject  Finding\n" +
 			"critical  certificate  root     The active service mesh root certificate expired 24 hours ago.\n" +
-			"warning   stale-peer   id9      id9 is a stale Raft peer: it counts toward quorum but never votes.\n",
+			"warning   stale-peer   id9      id9 is a stale Raft peer: it is a non-voter and does not affect quorum.\n",
 		"": "Queried s1 (" + agent.URL + ").\nLeader s1; 3 of 3 servers, failure tolerance 1.\n\nCRITICAL\n  certificate: The active service mesh root certificate expired 24 hours ago.\n    seen: \"the root\" is valid until ",
 	} {
 		got := clitest.Do(t, NewCommand, clitest.Run{Args: append([]string{"doctor"}, strings.Fields(args)...), Agent: agent})

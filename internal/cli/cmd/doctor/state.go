@@ -3,6 +3,7 @@ package doctor
 import (
 	"fmt"
 
+	"github.com/ctl-sh/ctl/internal/api"
 	"github.com/ctl-sh/ctl/internal/api/clusterhealth"
 	"github.com/ctl-sh/ctl/internal/api/health"
 	"github.com/ctl-sh/ctl/internal/cli"
@@ -46,6 +47,26 @@ func checkTooFewServers(c *clusterState) []finding {
 		}
 	}
 	return []finding{f}
+}
+
+// checkVotingReplicas reports running read replicas that the leader has not demoted.
+func checkVotingReplicas(c *clusterState) []finding {
+	if c.servers == nil {
+		return nil
+	}
+	var list []finding
+	for _, s := range c.servers.Raft {
+		if m := c.memberForRaftPeer(s); s.Voter && isAlive(m) && api.IsReadReplica(m.Tags) {
+			list = append(list, finding{
+				Severity: warning, Check: "server", Subject: m.Name,
+				Summary:  fmt.Sprintf("Server %s is configured as a read replica but is still a voter.", m.Name),
+				Evidence: []string{c.servers.String()},
+				Fix: "The leader normally demotes it within seconds. If this persists, make sure that all servers are " +
+					"upgraded, that the other voters are healthy, and that at least one server does not set read_replica.",
+			})
+		}
+	}
+	return list
 }
 
 // checkServiceHealth reports services without a healthy instance and failing checks as one finding, and
