@@ -257,7 +257,7 @@ func (a *processCluster) Start(s *schedule.Server) error {
 		return err
 	}
 	conf := schedule.SharedSettings()
-	conf["data_dir"] = a.DataDir(s)
+	conf["data_dir"], conf["read_replica"] = a.DataDir(s), s.ReadReplica
 	maps.Copy(conf, a.Extra)
 	join := make([]string, len(s.Join))
 	for i, addr := range s.Join {

@@ -13,7 +13,8 @@ import (
 
 // The invariants that only this package checks.
 const (
-	invariantMembership    = "every living server is a voter, and no other"
+	invariantMembership    = "every living server is a Raft peer in its role, and no other"
+	invariantNeverVoter    = "a read replica is never a voter"
 	invariantOneCluster    = "two clusters do not mix"
 	invariantEqual         = "the whole state of all servers is equal"
 	invariantMinorityFault = "a fault of a minority does not affect the other servers"
@@ -41,7 +42,7 @@ func (c *checker) checkMinorityFault(st Step) (undo func() error) {
 	if c.probe.awaitStable(convergeBound) != nil {
 		return none // healAndCheck reports it
 	}
-	if len(c.cluster.allServers()) < 3 {
+	if len(c.cluster.voters()) < 3 {
 		return none
 	}
 	c.record.logf("lasting: %v", st)

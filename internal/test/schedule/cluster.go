@@ -11,7 +11,7 @@ import (
 	"github.com/ctl-sh/ctl/internal/test/workload"
 )
 
-// Slots is the maximum number of servers in a cluster: five, and their replacements.
+// Slots is the maximum number of servers in a cluster: five voters, two read replicas, and a replacement.
 const Slots = 8
 
 // Server is a host on which an agent can run.
@@ -22,6 +22,8 @@ type Server struct {
 	// Join are the addresses in retry_join, Expect is bootstrap_expect.
 	Join   []netip.Addr
 	Expect int
+	// ReadReplica is read_replica.
+	ReadReplica bool
 	// Settings override [SharedSettings] for this server, in the simulation only.
 	Settings map[string]any
 }
@@ -118,6 +120,10 @@ type serverGroup struct {
 	// outage holds the periods during which no agent ran. The last one is open while down is set.
 	outage []interval
 	down   bool
+	// mayVote has the Raft address of every start so far, and whether a server there had ever run without read_replica.
+	mayVote map[string]bool
+	// ranAsVoter has the servers that have run without read_replica.
+	ranAsVoter map[*Server]bool
 }
 
 type interval struct{ from, until time.Duration }
@@ -129,6 +135,11 @@ func (g *serverGroup) Start(s *Server) error {
 		g.outage[len(g.outage)-1].until = g.clock()
 		g.down = false
 	}
+	if g.mayVote == nil {
+		g.mayVote, g.ranAsVoter = map[string]bool{}, map[*Server]bool{}
+	}
+	g.ranAsVoter[s] = g.ranAsVoter[s] || !s.ReadReplica
+	g.mayVote[s.raftAddr()] = g.mayVote[s.raftAddr()] || g.ranAsVoter[s]
 	g.mu.Unlock()
 	return g.Cluster.Start(s)
 }
@@ -178,7 +189,7 @@ func (g *serverGroup) addToFreeSlot(s Server) *Server {
 			return g.addToSlot(i, s)
 		}
 	}
-	panic("schedule: no free slot") // operations never exceed five servers
+	panic("schedule: no free slot") // operations never exceed five voters and maxReplicas
 }
 
 // remove permanently takes the server out of its slot. Its agent must not be running.
@@ -202,6 +213,31 @@ func (g *serverGroup) allServers() []*Server {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	return slices.DeleteFunc(slices.Clone(g.slots[:]), func(s *Server) bool { return s == nil })
+}
+
+// voters returns the servers that are not configured as read replicas, and replicas the others.
+func (g *serverGroup) voters() []*Server   { return g.serversInRole(false) }
+func (g *serverGroup) replicas() []*Server { return g.serversInRole(true) }
+
+func (g *serverGroup) serversInRole(readReplica bool) []*Server {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	return slices.DeleteFunc(slices.Clone(g.slots[:]), func(s *Server) bool { return s == nil || s.ReadReplica != readReplica })
+}
+
+// toggleRole makes a voter a read replica, or the reverse, from its next start.
+func (g *serverGroup) toggleRole(s *Server) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	s.ReadReplica = !s.ReadReplica
+}
+
+// ranOnlyAsReplica reports whether all servers that were started at a Raft address have always been read replicas.
+func (g *serverGroup) ranOnlyAsReplica(addr string) bool {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	mayVote, started := g.mayVote[addr]
+	return started && !mayVote
 }
 
 func (g *serverGroup) runningServers() []*Server {

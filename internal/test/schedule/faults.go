@@ -79,13 +79,24 @@ func (in *injector) startFault(st Step) (undo func() error, targets []*Server, e
 		targets = []*Server{leader}
 	case KillMajority:
 		targets = []*Server{leader}
-		for _, s := range running {
-			if s != leader && len(targets) <= len(running)/2 {
+		voters := slices.DeleteFunc(in.cluster.voters(), func(s *Server) bool { return !in.cluster.IsRunning(s) })
+		for _, s := range voters {
+			if s != leader && len(targets) <= len(voters)/2 {
 				targets = append(targets, s)
 			}
 		}
 	case KillAll:
 		targets = running
+	case KillReplicas:
+		if targets = in.cluster.replicas(); len(targets) == 0 {
+			return nil, nil, errNotApplicable
+		}
+		if st.Variant/2%2 == 0 && !slices.Contains(targets, one) {
+			targets = append(targets, one)
+		}
+	case CutLeaderWithReplicas:
+		targets = append(slices.DeleteFunc(in.cluster.replicas(), func(s *Server) bool { return s == leader }), leader)
+		return in.degradeServerLinks(targets, func(c *Condition) { c.Cut = true }), targets, nil
 	case CutLeader:
 		return in.degradeServerLinks([]*Server{leader}, func(c *Condition) { c.Cut = true }), []*Server{leader}, nil
 	case CutOne:
@@ -202,7 +213,7 @@ func (in *injector) degradeLinks(links []Link, change func(*Condition)) func() e
 
 // corruptFile corrupts one of a server's files, as long as a majority has its data.
 func (in *injector) corruptFile(st Step) error {
-	if len(in.cluster.allServers()) < 3 {
+	if len(in.cluster.voters()) < 3 {
 		return errNotApplicable
 	}
 	s := in.agents.claimServer(st.Pick)

@@ -24,7 +24,7 @@ type operator struct {
 	second  *secondCluster
 	record  *recorder
 
-	initial int // initial number of servers
+	initial int // initial number of voters
 	added   int // counter for new server names and addresses
 	burst   int // counter for the writes of forceSnapshotInstall
 }
@@ -32,7 +32,7 @@ type operator struct {
 // runOperation performs one operation. An error means that it could not be performed; incorrect cluster behavior is a
 // violation.
 func (o *operator) runOperation(s Step) error {
-	if s.Kind != Grow && s.Kind != Transfer && s.Kind != JoinOther && s.Kind != RestartAll {
+	if !slices.Contains([]Kind{Grow, Transfer, JoinOther, RestartAll, AddReplica, RemoveReplica, ChangeRole}, s.Kind) {
 		if err := o.ensureServerCount(3); err != nil { // a smaller cluster survives no loss
 			return err
 		}
@@ -41,6 +41,7 @@ func (o *operator) runOperation(s Step) error {
 		ReplaceDisk: o.replaceDisk, ReplaceServer: o.replaceServer, ForceLeave: o.forceLeave, ChangeAddress: o.changeAddress,
 		Grow: o.growCluster, Shrink: o.shrinkCluster, RestoreOldDataDir: o.restoreOldDataDir, JoinOther: o.joinSecondCluster, ReuseAddress: o.reuseAddress,
 		RestartAll: o.restartAll, Transfer: o.transferLeadership, NeedSnapshot: o.forceSnapshotInstall,
+		AddReplica: o.addReplica, RemoveReplica: o.removeReplica, ChangeRole: o.changeRole,
 	}[s.Kind](s)
 	if errors.Is(err, errStuck) {
 		o.record.saveGoroutines()
@@ -49,14 +50,18 @@ func (o *operator) runOperation(s Step) error {
 	return err
 }
 
-// bootstrap starts the first servers and waits until they serve.
-func (o *operator) bootstrap() error {
+// bootstrap starts the first voters and read replicas, and waits until they serve.
+func (o *operator) bootstrap(replicas int) error {
 	var join []netip.Addr
 	for i := range o.initial {
 		join = append(join, serverAddr(i))
 	}
-	for range o.initial {
-		if err := o.cluster.Start(o.addServer(join, o.initial)); err != nil {
+	for i := range o.initial + replicas {
+		s := Server{Join: join, Expect: o.initial, ReadReplica: i >= o.initial}
+		if s.ReadReplica && s.Expect == 1 {
+			s.Expect = 0
+		}
+		if err := o.cluster.Start(o.addServer(s)); err != nil {
 			return err
 		}
 	}
@@ -78,9 +83,10 @@ func (o *operator) newAddr() netip.Addr {
 }
 
 // addServer adds a server whose name and address have the same new number.
-func (o *operator) addServer(join []netip.Addr, expect int) *Server {
-	name := o.newName()
-	return o.cluster.addToFreeSlot(Server{Name: name, Addr: serverAddr(o.added - 1), Join: join, Expect: expect})
+func (o *operator) addServer(s Server) *Server {
+	s.Name = o.newName()
+	s.Addr = serverAddr(o.added - 1)
+	return o.cluster.addToFreeSlot(s)
 }
 
 // replaceDisk restarts a server with an empty disk, or without its log.
@@ -122,10 +128,10 @@ func (o *operator) replaceServer(st Step) error {
 		addr = o.newAddr()
 	}
 	// first starts the new server before the old one is killed.
-	first := st.Variant%3 == 2 && st.Variant/3%2 == 0 && len(o.cluster.allServers()) < 5
+	first := st.Variant%3 == 2 && st.Variant/3%2 == 0 && len(o.cluster.voters()) < 5
 	var fresh *Server
 	add := func() {
-		fresh = o.cluster.addToFreeSlot(Server{Name: name, Addr: addr, Join: o.cluster.joinAddrs(nil)})
+		fresh = o.cluster.addToFreeSlot(Server{Name: name, Addr: addr, Join: o.cluster.joinAddrs(nil), ReadReplica: old.ReadReplica})
 	}
 	if first {
 		if err := o.agents.withLock(func() error { add(); return o.agents.startAgent(fresh) }); err != nil {
@@ -178,7 +184,7 @@ func (o *operator) forceLeave(st Step) error {
 	}
 	return o.agents.withLock(func() error {
 		o.cluster.remove(s)
-		return o.agents.startAgent(o.addServer(o.cluster.joinAddrs(nil), 0))
+		return o.agents.startAgent(o.addServer(Server{Join: o.cluster.joinAddrs(nil), ReadReplica: s.ReadReplica}))
 	})
 }
 
@@ -196,9 +202,9 @@ func (o *operator) changeAddress(st Step) error {
 	})
 }
 
-// ensureServerCount grows the cluster to at least n servers.
+// ensureServerCount grows the cluster to at least n voters.
 func (o *operator) ensureServerCount(n int) error {
-	for len(o.cluster.allServers()) < n {
+	for len(o.cluster.voters()) < n {
 		err := o.growCluster(Step{Kind: Grow, Variant: n})
 		o.record.countStep(Grow, err)
 		if err != nil {
@@ -211,7 +217,7 @@ func (o *operator) ensureServerCount(n int) error {
 // growCluster adds two servers, together or one after the other. Their bootstrap_expect is that
 // of the first servers, another value, or not set.
 func (o *operator) growCluster(st Step) error {
-	if len(o.cluster.allServers()) > 3 {
+	if len(o.cluster.voters()) > 3 {
 		return errNotApplicable
 	}
 	expect := []int{0, o.initial, 3}[st.Variant%3]
@@ -225,7 +231,7 @@ func (o *operator) growCluster(st Step) error {
 	}
 	for range 2 {
 		err := o.agents.withLock(func() error {
-			return o.agents.startAgent(o.addServer(o.cluster.joinAddrs(nil), expect))
+			return o.agents.startAgent(o.addServer(Server{Join: o.cluster.joinAddrs(nil), Expect: expect}))
 		})
 		if err != nil {
 			return err
@@ -244,12 +250,10 @@ func (o *operator) shrinkCluster(st Step) error {
 		return err
 	}
 	for n := range 2 {
-		s := o.agents.claimServer(st.Pick + n)
+		s := o.agents.claimAmong(o.cluster.voters, st.Pick+n)
 		err := o.quorum.destroyWhenSafe(s, func() bool { return o.cluster.IsRunning(s) && o.probe.checkVoters() == nil }, func() error {
-			a, err := o.probe.request(s, time.Minute, http.MethodPut, "/v1/agent/leave")
-			o.record.logf("%s leaves: %d %s %v", s.Name, a.Status, a.Body, err)
-			o.probe.pollUntil(time.Minute, func() bool { return o.cluster.hasExited(s) })
-			err = o.agents.killAgents(s)
+			o.leave(s)
+			err := o.agents.killAgents(s)
 			o.cluster.remove(s)
 			return err
 		})

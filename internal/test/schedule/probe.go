@@ -163,19 +163,21 @@ func (p *prober) allAcceptWrites() bool {
 	return true
 }
 
-// checkVoters returns nil when every server has exactly the cluster's servers as voters.
+// checkVoters returns nil when every server has exactly the cluster's servers as peers, of which all but the read
+// replicas are voters.
 func (p *prober) checkVoters() error {
 	for _, s := range p.cluster.allServers() {
 		peers, ok := p.raftPeers(s)
 		if !ok {
 			return fmt.Errorf("%s does not return its peers", s.Name)
 		}
-		want := map[string]bool{}
+		want := map[string]bool{} // whether the server at an address votes
+		voters := p.cluster.voters()
 		for _, other := range p.cluster.allServers() {
-			want[other.raftAddr()] = true
+			want[other.raftAddr()] = slices.Contains(voters, other)
 		}
 		for _, p := range peers {
-			if !p.Voter || !want[p.Address] {
+			if votes, known := want[p.Address]; !known || p.Voter != votes {
 				return fmt.Errorf("%s has the peer %+v; servers: %v", s.Name, p, want)
 			}
 			delete(want, p.Address)

@@ -3,6 +3,7 @@ package schedule
 import (
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 )
 
@@ -76,6 +77,9 @@ func (q *quorumGuard) checkSafeToLose(s *Server) (id string, voter bool, err err
 		present[p.ID] = true
 		if !p.Voter {
 			continue
+		}
+		if slices.ContainsFunc(q.probe.cluster.replicas(), func(r *Server) bool { return r.raftAddr() == p.Address }) {
+			return "", false, fmt.Errorf("the voter at %s is about to be demoted", p.Address)
 		}
 		voters++
 		_, isLost := q.lost[p.ID]

@@ -129,7 +129,11 @@ func runSchedule(ctx context.Context, s Schedule, site Site) *runner {
 	defer cancel()
 	r := newRunner(ctx, s, site)
 	defer r.close()
-	if err := r.operator.bootstrap(); err != nil {
+	var watching sync.WaitGroup
+	watchCtx, stopWatching := context.WithCancel(ctx)
+	defer func() { stopWatching(); watching.Wait() }()
+	watching.Go(func() { r.checker.watchVoters(watchCtx) })
+	if err := r.operator.bootstrap(s.Replicas); err != nil {
 		r.record.addViolationf(workload.InvariantRecover, "%v", err)
 		return r
 	}

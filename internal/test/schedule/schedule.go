@@ -65,7 +65,8 @@ func (s Step) String() string {
 // them, and may overlap.
 type Schedule struct {
 	Seed       uint64
-	Servers    int // initial number of servers
+	Servers    int // initial number of voters
+	Replicas   int // initial number of read replicas
 	Workers    int // number of clients that read and write
 	Pace       time.Duration
 	Locks      int           // number of keys that further clients lock
@@ -97,7 +98,7 @@ func (s Schedule) SpeedUp(n int) Schedule {
 // String returns the schedule with a line for each step.
 func (s Schedule) String() string {
 	var b strings.Builder
-	fmt.Fprintf(&b, "seed %d: %d servers, %d clients every %v\n", s.Seed, s.Servers, s.Workers, s.Pace)
+	fmt.Fprintf(&b, "seed %d: %d servers, %d read replicas, %d clients every %v\n", s.Seed, s.Servers, s.Replicas, s.Workers, s.Pace)
 	for _, x := range s.Operations {
 		fmt.Fprintf(&b, "  operation %v\n", x)
 	}
@@ -189,6 +190,9 @@ func Generate(seed uint64, allowed func(Kind) bool) Schedule {
 		if last := appendStep(nil, r, lastingFaults, allowed, time.Second); last != nil {
 			s.Last = last[0]
 		}
+	}
+	if r.IntN(4) > 0 && allowed(AddReplica) {
+		s.addReplicaSteps(r, allowed)
 	}
 	return s
 }

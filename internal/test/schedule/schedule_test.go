@@ -21,7 +21,7 @@ func TestScheduleDependsOnSeedOnly(t *testing.T) {
 			kinds[x.Kind] = true
 		}
 	}
-	if want := len(operations) + len(faults); len(kinds) != want {
+	if want := len(operations) + len(faults) + len(replicaOperations) + len(replicaFaults); len(kinds) != want {
 		t.Errorf("400 schedules have %d kinds, want all %d", len(kinds), want)
 	}
 }

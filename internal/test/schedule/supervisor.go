@@ -82,10 +82,13 @@ func (v *supervisor) startAfter(delay time.Duration, s *Server) error {
 
 // claimServer waits for a server that no other step works on, and reserves it for the caller until releaseServer. n
 // chooses among several.
-func (v *supervisor) claimServer(n int) *Server {
+func (v *supervisor) claimServer(n int) *Server { return v.claimAmong(v.cluster.allServers, n) }
+
+// claimAmong is like claimServer, for the servers that candidates returns.
+func (v *supervisor) claimAmong(candidates func() []*Server, n int) *Server {
 	for ; ; time.Sleep(pollInterval) {
 		v.mu.Lock()
-		list := slices.DeleteFunc(v.cluster.allServers(), func(s *Server) bool { return v.claimed[s] })
+		list := slices.DeleteFunc(candidates(), func(s *Server) bool { return v.claimed[s] })
 		if len(list) > 0 {
 			s := list[n%len(list)]
 			v.claimed[s] = true

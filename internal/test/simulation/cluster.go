@@ -90,7 +90,7 @@ func resolveConfig(s *schedule.Server, disk string) (*config.Runtime, error) {
 	}
 	maps.Copy(conf, map[string]any{
 		"node_name": s.Name, "bind_addr": s.Addr.String(), "client_addr": s.Addr.String(),
-		"data_dir": disk, "retry_join": join,
+		"data_dir": disk, "retry_join": join, "read_replica": s.ReadReplica,
 	})
 	maps.Copy(conf, s.Settings)
 	if s.Expect > 0 {
