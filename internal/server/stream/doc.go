@@ -12,4 +12,9 @@
 //   - Applying the log never waits: a commit is appended to a list, and another goroutine processes
 //     it. If the list grows too long, all readers start again.
 //   - Without readers no work is done.
+//
+// Agents replicate a [List], such as the instances of a service, instead. It has no log: the hub keeps its current
+// items, encoded once, and a [Subscriber] turns the version that an agent has into the current one with [Edit] values.
+// A commit reads and encodes only the items that it affects, however many lists there are. See
+// docs/decisions/0076-send-deltas-to-agents.md.
 package stream

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/ctl-sh/ctl/internal/state/store"
+	"github.com/ctl-sh/ctl/internal/util/watchable"
 )
 
 // DB is the subset of the state store that a Hub needs.
@@ -23,6 +24,9 @@ type DB interface {
 type Config struct {
 	DB     DB
 	Logger *slog.Logger
+	// AffectedItems calls add with the name and key of each item of an incremental [List] that a change may have changed,
+	// created or deleted. tx is the state after the change. It is required for [Hub.Subscribe].
+	AffectedItems func(tx *store.Txn, c store.Change, add func(list, key string)) error
 	// MaxEvents and MaxBytes limit the log of each topic; zero means 8,192 and 4 MiB.
 	MaxEvents, MaxBytes int
 	// MaxPending limits the number of changes waiting to be processed; zero means 65,536.
@@ -46,9 +50,12 @@ type Hub struct {
 	pendingChanges int  // number of changes in pending
 	overflow       bool // pending was discarded
 
-	// workMu is held while topics are changed or events are created. It is locked before mu.
+	// workMu is held while topics or lists are added or removed, or events are created. It is locked before mu.
 	workMu sync.Mutex
 	topics map[string]*topic
+	lists  map[string]*sharedList
+
+	advanced watchable.Value[struct{}] // set after tx has changed
 
 	mu          sync.Mutex
 	tx          *store.Txn // the state at index; nil without readers
@@ -96,8 +103,13 @@ func New(cfg Config) *Hub {
 		cfg.Linger = 30 * time.Second
 	}
 	return &Hub{
-		cfg: cfg, log: cfg.Logger, epoch: strconv.FormatUint(rand.Uint64(), 36),
-		work: make(chan struct{}, 1), done: make(chan struct{}), topics: map[string]*topic{},
+		cfg:    cfg,
+		log:    cfg.Logger,
+		epoch:  strconv.FormatUint(rand.Uint64(), 36),
+		work:   make(chan struct{}, 1),
+		done:   make(chan struct{}),
+		topics: map[string]*topic{},
+		lists:  map[string]*sharedList{},
 	}
 }
 
@@ -179,14 +191,20 @@ func (h *Hub) processPendingCommitsLocked() {
 		}
 		newEvents[t] = events
 	}
-	h.publishEvents(last.Tx, index, newEvents, reason)
+	items, err := h.findAffectedItems(commits)
+	if err != nil {
+		h.log.Error("reloading the lists of subscribed agents", "error", err)
+	}
+	h.mu.Lock()
+	h.tx, h.index = last.Tx, index
+	h.publishEventsLocked(index, newEvents, reason)
+	h.markListsLocked(items, reason != "" || err != nil)
+	h.mu.Unlock()
+	h.advanced.Set(struct{}{})
 }
 
-// publishEvents makes the events of a batch visible to readers.
-func (h *Hub) publishEvents(tx *store.Txn, index store.Index, newEvents map[*topic][]event, resetReason string) {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	h.tx, h.index = tx, index
+// publishEventsLocked makes the events of a batch visible to readers. mu must be held.
+func (h *Hub) publishEventsLocked(index store.Index, newEvents map[*topic][]event, resetReason string) {
 	for _, t := range h.topics {
 		if resetReason != "" {
 			t.clearAndForceResync(index, resetReason)
@@ -295,7 +313,7 @@ func (t *topic) clearAndForceResync(index store.Index, reason string) {
 // nextSeq returns the sequence number after the newest event.
 func (t *topic) nextSeq() uint64 { return t.first + uint64(len(t.events)) }
 
-// removeIdleTopics removes topics without readers, and the state if no topic remains.
+// removeIdleTopics removes topics without readers, and the state if no topic or list remains.
 func (h *Hub) removeIdleTopics(now time.Time) {
 	h.workMu.Lock()
 	defer h.workMu.Unlock()
@@ -306,7 +324,7 @@ func (h *Hub) removeIdleTopics(now time.Time) {
 			delete(h.topics, name)
 		}
 	}
-	if len(h.topics) == 0 && h.tx != nil {
+	if len(h.topics)+len(h.lists) == 0 && h.tx != nil {
 		h.unsubscribeLocked()
 	}
 }
@@ -330,19 +348,22 @@ func (h *Hub) close() {
 	}
 }
 
-// addReader subscribes r to the topics in subs and returns them. Each call must be paired with removeReader.
-func (h *Hub) addReader(r *reader, subs []Subscription) []*topic {
-	h.workMu.Lock()
-	defer h.workMu.Unlock()
+// subscribeAndCatchUpLocked brings tx up to the current state, at which a new topic or list starts. workMu must be held.
+func (h *Hub) subscribeAndCatchUpLocked() {
 	if h.tx == nil {
 		tx, stop := h.cfg.DB.Subscribe(h.onCommit)
 		h.mu.Lock()
 		h.tx, h.index, h.unsubscribe = tx, store.LatestIndex(tx), stop
 		h.mu.Unlock()
 	}
-	// Previous commits do not affect a new topic. Process them first, so that the topic's log starts at the current
-	// state.
 	h.processPendingCommitsLocked()
+}
+
+// addReader subscribes r to the topics in subs and returns them. Each call must be paired with removeReader.
+func (h *Hub) addReader(r *reader, subs []Subscription) []*topic {
+	h.workMu.Lock()
+	defer h.workMu.Unlock()
+	h.subscribeAndCatchUpLocked()
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	out := make([]*topic, 0, len(subs))
