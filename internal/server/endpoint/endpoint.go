@@ -88,6 +88,20 @@ type Topics struct {
 	// Parse returns the topic for a name such as "service:web", or false if the name belongs to another resource. It
 	// fails with BadRequest if the name belongs to this resource but is invalid.
 	Parse func(name string) (stream.Topic, bool, error)
+	// OpenList authorizes an agent's subscription, and returns the list and a filter for its items' guards. It fails
+	// with Unsupported for an unknown kind. Only the catalog has lists.
+	OpenList func(context.Context, ListQuery) (list stream.List, canSee func(guard any) bool, err error)
+}
+
+// ListQuery selects a [stream.List] for a token.
+type ListQuery struct {
+	// Kind and Name select the list, for example "health/service" and "web".
+	Kind, Name string
+	// Peer, if set, selects what that peer exports.
+	Peer string
+	// TranslateOutside is the value of [httpapi.TranslateOutsideParam].
+	TranslateOutside string
+	Token            string
 }
 
 // Guard is the type of Guard in a [stream.Row]: it determines who may see the row.

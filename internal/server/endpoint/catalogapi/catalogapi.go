@@ -68,7 +68,13 @@ type catalogAPI struct {
 // New returns the catalog endpoint. Nodes are registered in d.Datacenter.
 func New(d endpoint.Deps, c Config) endpoint.Endpoint {
 	a := &catalogAPI{Deps: d, Config: c}
-	return endpoint.Endpoint{Routes: a.routes(), Tasks: []leader.Task{{Name: "deregistration record cleanup", Run: a.reapRemovalRecords}}, Topics: streamTopics()}
+	topics := streamTopics()
+	topics.OpenList = a.openHealthList
+	return endpoint.Endpoint{
+		Routes: a.routes(),
+		Tasks:  []leader.Task{{Name: "deregistration record cleanup", Run: a.reapRemovalRecords}},
+		Topics: topics,
+	}
 }
 
 func (a *catalogAPI) routes() []httpapi.Route {

@@ -81,17 +81,21 @@ func (a *catalogAPI) queryHealth(ctx context.Context, r *httpapi.Request, target
 	target.merge = shouldMergeCentralConfig(r, a.Mesh)
 	target.peer, target.useWAN = r.Query.Get("peer"), r.NeedsWANAddresses(a.Datacenter)
 	meta, err := a.Reader.Read(ctx, r.Options, func(ws store.WatchSet, tx *store.Txn) (res query.Result, err error) {
-		if target.peer != "" {
-			found, res, err = target.findImportedInstances(ws, tx, a)
-			return res, err
-		}
-		if found, res, err = target.findInstances(ws, tx, &a.healthCache, a.Mesh); err != nil {
+		if found, res, err = a.findHealth(ws, tx, target); err != nil || target.peer != "" {
 			return res, err
 		}
 		*origin, err = distanceOrigin(tx, r)
 		return res, err
 	})
 	return found, &httpapi.Response{Meta: &meta}, err
+}
+
+// findHealth returns the instances of a target, with their encoded rows.
+func (a *catalogAPI) findHealth(ws store.WatchSet, tx *store.Txn, target instanceQuery) (*HealthResult, query.Result, error) {
+	if target.peer != "" {
+		return target.findImportedInstances(ws, tx, a)
+	}
+	return target.findInstances(ws, tx, &a.healthCache, a.Mesh)
 }
 
 // findImportedInstances returns the instances of a peer's service.

@@ -3,6 +3,7 @@ package catalogapi
 import (
 	"context"
 	"maps"
+	"slices"
 
 	"github.com/ctl-sh/ctl/internal/api"
 	"github.com/ctl-sh/ctl/internal/httpapi"
@@ -63,9 +64,14 @@ type instanceQuery struct {
 	hidden bool
 }
 
-// findInstances returns the instances. Unless gateways or merged configurations are involved, the result comes straight
-// from cached.
-func (l instanceQuery) findInstances(ws store.WatchSet, tx *store.Txn, cached *healthCache, mesh Mesh) (*HealthResult, query.Result, error) {
+// watchedTarget is a target with the result of [catalog.Watch].
+type watchedTarget struct {
+	catalog.Target
+	head *catalog.Head
+}
+
+// watchTargets returns the targets whose instances make up the response, in its order, and the response's index.
+func (l instanceQuery) watchTargets(ws store.WatchSet, tx *store.Txn, mesh Mesh) ([]watchedTarget, query.Result, error) {
 	var (
 		gateways []string
 		index    uint64
@@ -81,33 +87,46 @@ func (l instanceQuery) findInstances(ws store.WatchSet, tx *store.Txn, cached *h
 	if err != nil {
 		return nil, query.Result{}, err
 	}
-	var targets []catalog.Target
+	var targets []watchedTarget
 	if !l.ingress {
-		targets = append(targets, l.Target)
+		targets = append(targets, watchedTarget{Target: l.Target})
 	}
 	for _, name := range gateways {
-		targets = append(targets, catalog.Target{Service: name})
+		targets = append(targets, watchedTarget{Target: catalog.Target{Service: name}})
 	}
 	res := query.Result{Index: index}
-	found := &HealthResult{useWAN: l.useWAN}
-	for _, t := range targets {
-		head, targetRes, err := catalog.Watch(ws, tx, t)
+	for i, t := range targets {
+		head, targetRes, err := catalog.Watch(ws, tx, t.Target)
 		if err != nil {
 			return nil, res, err
 		}
+		targets[i].head = head
 		res.Index, res.Found = max(res.Index, targetRes.Index), res.Found || targetRes.Found
-		if l.hidden {
-			continue
-		}
-		part, err := cached.getOrLoad(healthCacheKey{Target: t, useWAN: l.useWAN}, head, func() ([]catalog.Health, error) { return catalog.InstanceHealths(tx, t) })
+	}
+	return targets, res, nil
+}
+
+// findInstances returns the instances. Unless gateways or merged configurations are involved, the result comes straight
+// from cached.
+func (l instanceQuery) findInstances(ws store.WatchSet, tx *store.Txn, cached *healthCache, mesh Mesh) (*HealthResult, query.Result, error) {
+	targets, res, err := l.watchTargets(ws, tx, mesh)
+	if err != nil || l.hidden {
+		return &HealthResult{}, res, err
+	}
+	var joined HealthResult
+	for _, t := range targets {
+		read := func() ([]catalog.Health, error) { return catalog.InstanceHealths(tx, t.Target) }
+		part, err := cached.getOrLoad(healthCacheKey{Target: t.Target, useWAN: l.useWAN}, t.head, read)
 		if err != nil {
 			return nil, res, err
 		}
 		if len(targets) == 1 && !l.merge {
 			return part, res, nil
 		}
-		found.rows = append(found.rows, part.rows...)
+		joined.rows = append(joined.rows, part.rows...)
+		joined.health.json = append(joined.health.json, part.health.json...)
 	}
+	found := &HealthResult{rows: slices.Clone(joined.rows), useWAN: l.useWAN}
 	if l.merge {
 		for i := range found.rows {
 			h := &found.rows[i]
@@ -118,7 +137,7 @@ func (l instanceQuery) findInstances(ws store.WatchSet, tx *store.Txn, cached *h
 			h.Service = services[0]
 		}
 	}
-	return found, res, found.encodeRows(nil)
+	return found, res, found.encodeRows(&joined)
 }
 
 // mergeProxyConfigs replaces the proxies in services with copies that have the merged configuration, and raises

@@ -5,5 +5,7 @@
 // the replicated state; a client agent forwards them without decoding them. Every row is checked against the token's
 // permissions.
 //
+// It also serves the subscriptions with which agents keep their caches up to date; see [Subscriptions].
+//
 // Source: docs/reference/stream.md.
 package streamapi
