@@ -5,6 +5,7 @@ import (
 
 	"github.com/ctl-sh/ctl/internal/cluster/gossip"
 	"github.com/ctl-sh/ctl/internal/httpapi"
+	"github.com/ctl-sh/ctl/internal/server/endpoint/streamapi"
 )
 
 // backRef is the only way for a component to reach one that New builds after it. It breaks the assembly's cycles:
@@ -26,6 +27,11 @@ func (r *backRef) serveOwnRequest(ctx context.Context, req *httpapi.WireRequest)
 // serveForwardedRequest serves a request that another agent has forwarded; see [httpapi.Mux.ServeWire].
 func (r *backRef) serveForwardedRequest(ctx context.Context, req *httpapi.WireRequest) *httpapi.WireResponse {
 	return r.agent.mux.ServeWire(ctx, req)
+}
+
+// subscribe is a [streamapi.SubscribeFunc] for this agent's cache.
+func (r *backRef) subscribe(ctx context.Context, req *streamapi.SubscribeRequest, receive func(*streamapi.Update) error) error {
+	return r.agent.role.subscribe(ctx, req, receive)
 }
 
 func (r *backRef) handleUserEvent(e gossip.UserEvent) { r.agent.handleUserEvent(e) }

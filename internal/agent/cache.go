@@ -10,12 +10,15 @@ import (
 // initCaches builds the cache of query results and the store of the local services' certificates.
 func (a *Agent) initCaches(rt *config.Runtime) error {
 	a.cache = cache.New(cache.Config{
-		Token:       a.tokens.DNSToken,
-		API:         client.New(a.apiWithCallerToken()),
-		Datacenter:  rt.Datacenter,
-		Logger:      a.componentLogger("agent.views"),
-		DefaultWait: rt.DefaultQueryTime,
-		MaxWait:     rt.MaxQueryTime,
+		Subscribe:        a.ref.subscribe,
+		TranslateOutside: addressTranslationDatacenter(rt),
+		RetryTimeout:     rt.Performance.RPCHoldTimeout,
+		Token:            a.tokens.DNSToken,
+		API:              client.New(a.apiWithCallerToken()),
+		Datacenter:       rt.Datacenter,
+		Logger:           a.componentLogger("agent.views"),
+		DefaultWait:      rt.DefaultQueryTime,
+		MaxWait:          rt.MaxQueryTime,
 	})
 	a.leafCerts = leafcert.New(leafcert.Config{
 		API:        client.New(a.apiWithCallerToken()),

@@ -10,6 +10,7 @@ import (
 	"github.com/ctl-sh/ctl/internal/agent/remoteops"
 	"github.com/ctl-sh/ctl/internal/config"
 	"github.com/ctl-sh/ctl/internal/httpapi/forward"
+	"github.com/ctl-sh/ctl/internal/server/endpoint/streamapi"
 	"github.com/ctl-sh/ctl/internal/server/history"
 	"github.com/ctl-sh/ctl/internal/util/failure"
 	"github.com/ctl-sh/ctl/internal/util/lifecycle"
@@ -26,6 +27,7 @@ func (a *Agent) newClientRole(rt *config.Runtime) *role {
 	remoteOps := remoteops.New(opsConfig)
 	return &role{
 		forwarder: forwarder,
+		subscribe: streamapi.NewRemoteSubscriber(forwarder),
 		routes: slices.Concat(
 			stream.Routes(),
 			remoteOps.Routes(),

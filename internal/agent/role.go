@@ -9,12 +9,15 @@ import (
 	"github.com/ctl-sh/ctl/internal/config"
 	"github.com/ctl-sh/ctl/internal/httpapi"
 	"github.com/ctl-sh/ctl/internal/httpapi/forward"
+	"github.com/ctl-sh/ctl/internal/server/endpoint/streamapi"
 	"github.com/ctl-sh/ctl/internal/util/lifecycle"
 )
 
 // role contains what differs between servers and clients.
 type role struct {
 	forwarder *forward.Forwarder
+	// subscribe subscribes to a list of any datacenter.
+	subscribe streamapi.SubscribeFunc
 	// routes are the routes of all resources. On a client they only determine where a request is forwarded.
 	routes []httpapi.Route
 	// beforeGossip and afterGossip are the role's components, in start order.

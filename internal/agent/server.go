@@ -17,7 +17,9 @@ import (
 	"github.com/ctl-sh/ctl/internal/pki/tlsconf"
 	"github.com/ctl-sh/ctl/internal/server"
 	"github.com/ctl-sh/ctl/internal/server/endpoint"
+	"github.com/ctl-sh/ctl/internal/server/endpoint/catalogapi"
 	"github.com/ctl-sh/ctl/internal/server/endpoint/lineageapi"
+	"github.com/ctl-sh/ctl/internal/server/endpoint/streamapi"
 	"github.com/ctl-sh/ctl/internal/server/history"
 	"github.com/ctl-sh/ctl/internal/server/replication"
 	"github.com/ctl-sh/ctl/internal/server/stream"
@@ -101,7 +103,8 @@ func (a *Agent) newServerRole(rt *config.Runtime) (*role, error) {
 	forwarder := a.newServerForwarder(rt, log)
 	endpoints := a.newEndpoints(rt, forwarder)
 	replicator := a.newDatacenterReplicator(rt, endpoints.stateReplicatedFromPrimary(), log)
-	hub := stream.New(stream.Config{DB: s.DB(), Logger: log})
+	hub := stream.New(stream.Config{DB: s.DB(), Logger: log, AffectedItems: catalogapi.AffectedItems})
+	subscribe := a.newServerSubscriber(rt, forwarder, endpoints.streamTopics(), hub)
 	streamAPI := a.newServerStreamAPI(rt, forwarder, endpoints.streamTopics(), hub)
 	recorder := a.newHistoryRecorder(rt, log)
 	opsConfig := a.remoteOpsConfig(rt)
@@ -118,12 +121,14 @@ func (a *Agent) newServerRole(rt *config.Runtime) (*role, error) {
 		issuer.RegisterRPC(),
 		recorder.TransferHandler(),
 		streamRPCHandler(streamAPI),
+		rpc.HandleStream(streamapi.Subscribe, subscribe),
 	})
 	if err != nil {
 		return nil, err
 	}
 	return &role{
 		forwarder: forwarder,
+		subscribe: subscribe,
 		routes: slices.Concat(
 			streamAPI.Routes(),
 			remoteOps.Routes(),

@@ -2,6 +2,8 @@ package agent
 
 import (
 	"context"
+	"slices"
+	"strings"
 
 	"github.com/ctl-sh/ctl/internal/api/client"
 	"github.com/ctl-sh/ctl/internal/cluster/gossip"
@@ -54,6 +56,28 @@ func (a *Agent) newServerStreamAPI(
 			}
 			return f.StreamToDatacenter(ctx, req.Datacenter, open)
 		},
+	}
+}
+
+// newServerSubscriber returns the function with which a server serves subscriptions, its own and other agents'. It
+// relays those for other datacenters.
+func (a *Agent) newServerSubscriber(
+	rt *config.Runtime, f *forward.Forwarder, topics []endpoint.Topics, hub *stream.Hub,
+) streamapi.SubscribeFunc {
+	local := &streamapi.Subscriptions{
+		Hub:         hub,
+		Reader:      a.server.Reader(),
+		OpenList:    topics[slices.IndexFunc(topics, func(t endpoint.Topics) bool { return t.OpenList != nil })].OpenList,
+		Permissions: a.acls.PermissionsVersion,
+	}
+	remote := streamapi.NewRemoteSubscriber(f)
+	return func(ctx context.Context, req *streamapi.SubscribeRequest, receive func(*streamapi.Update) error) error {
+		if req.Datacenter == "" || strings.EqualFold(req.Datacenter, rt.Datacenter) {
+			return local.Serve(ctx, req, receive)
+		}
+		remoteReq := *req
+		remoteReq.Token = a.acls.TokenForRemoteDC(req.Token)
+		return remote(ctx, &remoteReq, receive)
 	}
 }
 

@@ -17,7 +17,7 @@ import (
 
 // content is the parsed content of a response. It is immutable.
 type content struct {
-	body       *httpapi.SharedBody
+	body       *httpapi.SharedBody // nil if found came from a subscription
 	exists     bool
 	found      *catalogapi.HealthResult // for kindService, kindConnect and kindIngress
 	node       *Node                    // for kindNode
@@ -48,7 +48,7 @@ type version struct {
 	next chan struct{}
 }
 
-// entry is one cached response, kept current by a blocking query.
+// entry is one cached response, kept current by a subscription or a blocking query.
 type entry struct {
 	loaded chan struct{} // closed after the first load; current or err is set then
 	err    error         // of the first load
@@ -301,7 +301,7 @@ func (s *Store) loadAndWatchEntry(ctx context.Context, k key, e *entry) {
 	}
 	close(e.loaded)
 	if keep {
-		s.watchEntry(ctx, k, e)
+		s.keepEntryCurrent(ctx, k, e)
 	}
 }
 
@@ -310,14 +310,16 @@ func (s *Store) storeVersion(e *entry, got reply, linearizable bool) bool {
 	v := &version{reply: got, receivedAt: time.Now(), confirmed: linearizable}
 	if old := e.current.Load(); old != nil {
 		v.epoch = old.epoch
-		// A lower index comes from another cluster.
-		if got.index < old.index || got.restored != old.restored {
+		// A lower index comes from another cluster. Other instances at the same index are due to other permissions.
+		if got.index < old.index || got.restored != old.restored || got.index == old.index && got.found != old.found {
 			v.epoch++
 		}
 	}
 	e.publishVersion(v)
 	size := 0
-	if got.body != nil {
+	if got.found != nil {
+		size = got.found.Size()
+	} else if got.body != nil {
 		size = len(got.body.Bytes())
 	}
 	s.mu.Lock()
@@ -334,7 +336,7 @@ func (s *Store) storeVersion(e *entry, got reply, linearizable bool) bool {
 	return s.bytes <= s.cfg.MaxBytes
 }
 
-// watchEntry keeps e up to date until ctx is canceled, access is denied or the cache becomes too large.
+// watchEntry keeps e up to date with blocking queries until ctx is canceled, access is denied or the cache becomes too large.
 func (s *Store) watchEntry(ctx context.Context, k key, e *entry) {
 	ctx = httpapi.WithBackgroundRetry(ctx) // retries as soon as a server is back
 	fetch := func(ctx context.Context, index uint64) (queryUpdate, uint64, error) {

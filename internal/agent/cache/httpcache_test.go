@@ -18,6 +18,8 @@ import (
 	"github.com/ctl-sh/ctl/internal/httpapi/inprocess"
 	"github.com/ctl-sh/ctl/internal/server/endpoint"
 	"github.com/ctl-sh/ctl/internal/server/endpoint/catalogapi"
+	"github.com/ctl-sh/ctl/internal/server/endpoint/streamapi"
+	"github.com/ctl-sh/ctl/internal/server/stream"
 	"github.com/ctl-sh/ctl/internal/state/acl/authz"
 	"github.com/ctl-sh/ctl/internal/state/acl/rules/rulestest"
 	"github.com/ctl-sh/ctl/internal/state/catalog"
@@ -36,18 +38,24 @@ type agentPair struct {
 	client *httpapi.Mux
 	store  *Store
 
+	hub           *stream.Hub
+	subscriptions *streamapi.Subscriptions
+
 	mu          sync.Mutex
 	index       uint64
 	upstreamErr error // the error of all requests to servers
 	leader      bool
 	upstream    []string
+	oldServer   bool // it does not support subscriptions
+	updateBytes int  // received by subscriptions
 }
 
 func newAgentPair(t testing.TB, change func(*Config, *httpapi.Config)) *agentPair {
 	t.Helper()
 	p := &agentPair{t: t, db: storetest.Open(t, catalog.Module()), index: 10, leader: true}
+	reader := query.New(query.Config{DB: p.db, Freshness: p})
 	catalogEndpoint := catalogapi.New(
-		endpoint.Deps{Datacenter: "dc1", DB: p.db, Reader: query.New(query.Config{DB: p.db, Freshness: p}), Applier: p, Authz: authz.Open{}},
+		endpoint.Deps{Datacenter: "dc1", DB: p.db, Reader: reader, Applier: p, Authz: authz.Open{}},
 		catalogapi.Config{Datacenters: func() []string { return []string{"dc1"} }},
 	)
 	mux := func(c httpapi.Config) *httpapi.Mux {
@@ -58,7 +66,14 @@ func newAgentPair(t testing.TB, change func(*Config, *httpapi.Config)) *agentPai
 		return m
 	}
 	p.server = mux(httpapi.Config{Routes: catalogEndpoint.Routes, Dispatcher: localDispatcher{}})
-	cacheConfig := Config{API: client.New(inprocess.Transport(p.doOnClient)), Datacenter: "dc1"}
+	p.hub = stream.New(stream.Config{DB: p.db, AffectedItems: catalogapi.AffectedItems})
+	p.subscriptions = &streamapi.Subscriptions{
+		Hub:         p.hub,
+		Reader:      reader,
+		OpenList:    catalogEndpoint.Topics.OpenList,
+		Permissions: func(context.Context, string, bool) (any, error) { return nil, nil },
+	}
+	cacheConfig := Config{API: client.New(inprocess.Transport(p.doOnClient)), Subscribe: p.subscribe, Datacenter: "dc1"}
 	client := httpapi.Config{Routes: catalogEndpoint.Routes, Dispatcher: forwardingDispatcher{p}}
 	if change != nil {
 		change(&cacheConfig, &client)
@@ -80,8 +95,11 @@ func (p *agentPair) runCache() (end func()) {
 	ready := make(chan struct{})
 	go func() { done <- p.store.Run(ctx, func() { close(ready) }) }()
 	<-ready
+	var hub sync.WaitGroup
+	hub.Go(func() { _ = p.hub.Run(ctx, func() {}) }) // it always returns nil
 	return func() {
 		cancel()
+		hub.Wait()
 		if err := <-done; err != nil {
 			p.t.Errorf("Run: %v", err)
 		}
@@ -212,6 +230,9 @@ func (w forwardingDispatcher) Forward(ctx context.Context, _ httpapi.Placement, 
 		return nil, lost
 	}
 	resp := w.p.server.ServeWire(ctx, req)
+	if _, _, sent := resp.Segments(); sent != nil {
+		sent() // as the RPC codec does
+	}
 	if ctx.Err() != nil {
 		return nil, failure.Wrap(failure.Unavailable, ctx.Err())
 	}
@@ -287,7 +308,7 @@ func TestCachedQueriesServersOnce(t *testing.T) {
 			p.expectResponse("/v1/catalog/service/web?cached&tag=x", "HIT", "0", "[]")
 			p.expectResponse(onWeb+"?cached&passing", "HIT", "0", "", "Cache-Control", "max-age=1")
 		}
-		if got := p.takeUpstreamRequests(); len(got) > 2 { // its blocking query times out every two minutes
+		if got := p.takeUpstreamRequests(); len(got) > 3 { // its subscription lasts for one to two minutes
 			t.Errorf("requests to servers: %v", got)
 		}
 		if svc, err := p.store.Service(t.Context(), "", "web", Options{}); err != nil || len(svc.Instances) != 1 {
@@ -372,8 +393,8 @@ func TestThousandWatchersCostOneQuery(t *testing.T) {
 		watchers := p.startWatchers(t.Context(), n/2, onWeb+"?index=11&wait=10m")
 		passing := p.startWatchers(t.Context(), n/4, onWeb+"?index=11&passing&wait=10m")
 		flat := p.startWatchers(t.Context(), n/4, "/v1/catalog/service/web?stale&index=11&wait=10m")
-		// The first read, the one that confirms it, and the blocking one.
-		if got := p.takeUpstreamRequests(); len(got) != 3 {
+		// The first read and the subscription.
+		if got := p.takeUpstreamRequests(); len(got) != 2 {
 			t.Errorf("requests to servers: %v", got)
 		}
 		p.registerAll(`{"Node":"n9","SkipNodeUpdate":true,"Service":{"Service":"other","Port":7}}`, `{"Node":"n8","Address":"10.0.0.8"}`)
@@ -386,7 +407,7 @@ func TestThousandWatchersCostOneQuery(t *testing.T) {
 		watchers.expectResponses(t, "an instance was added", "200 15", n/2)
 		passing.expectResponses(t, "an instance was added", "200 15", n/4)
 		flat.expectResponses(t, "an instance was added", "200 15", n/4)
-		if got := p.takeUpstreamRequests(); len(got) != 1 {
+		if got := p.takeUpstreamRequests(); len(got) != 0 {
 			t.Errorf("requests to servers: %v", got)
 		}
 		server := doGet(t.Context(), p.server, onWeb)
@@ -599,7 +620,7 @@ func TestConfirmedEntryIsReadOnce(t *testing.T) {
 	runWithAgentPair(t, nil, func(t *testing.T, p *agentPair) {
 		p.registerAll(webOne)
 		p.store.getOrStartEntry(key{kind: kindService, name: "web"}, true, true)
-		if d := cmp.Diff(p.takeUpstreamRequests(), []string{onWeb + "?stale=", onWeb + "?", onWeb + "?index=11&wait=2m0s"}); d != "" {
+		if d := cmp.Diff(p.takeUpstreamRequests(), []string{onWeb + "?stale=", "subscribe health/service/web, stale=false"}); d != "" {
 			t.Errorf("asked, got - want +:\n%s", d)
 		}
 	})
@@ -678,12 +699,13 @@ func (p *agentPair) replaceServer(auth authz.Resolver, c catalogapi.Config) {
 	p.t.Helper()
 	reader := query.New(query.Config{DB: p.db, Freshness: p})
 	deps := endpoint.Deps{Datacenter: "dc1", DB: p.db, Reader: reader, Applier: p, Authz: auth}
-	server, err := httpapi.NewMux(httpapi.Config{Routes: catalogapi.New(deps, c).Routes, Dispatcher: localDispatcher{}})
+	catalogEndpoint := catalogapi.New(deps, c)
+	server, err := httpapi.NewMux(httpapi.Config{Routes: catalogEndpoint.Routes, Dispatcher: localDispatcher{}})
 	if err != nil {
 		p.t.Fatal(err)
 	}
 	synctest.Wait()
-	p.server = server
+	p.server, p.subscriptions.OpenList = server, catalogEndpoint.Topics.OpenList
 }
 
 // ingressMesh exposes every service through the gateway web-proxy.

@@ -9,6 +9,7 @@ import (
 	"net/url"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/ctl-sh/ctl/internal/api"
@@ -16,6 +17,7 @@ import (
 	"github.com/ctl-sh/ctl/internal/httpapi"
 	"github.com/ctl-sh/ctl/internal/httpapi/inprocess"
 	"github.com/ctl-sh/ctl/internal/server/endpoint/catalogapi"
+	"github.com/ctl-sh/ctl/internal/server/endpoint/streamapi"
 	"github.com/ctl-sh/ctl/internal/state/catalog"
 	"github.com/ctl-sh/ctl/internal/state/intention"
 	"github.com/ctl-sh/ctl/internal/util/failure"
@@ -25,6 +27,13 @@ import (
 // zero values use the defaults.
 type Config struct {
 	API *client.Client
+	// Subscribe keeps the instances of services up to date. If it is nil, blocking queries do.
+	Subscribe streamapi.SubscribeFunc
+	// TranslateOutside is the value of [httpapi.TranslateOutsideParam] that API adds to requests, if any.
+	TranslateOutside string
+	// RetryTimeout is how long subscriptions may fail for lack of a leader or server before their entry counts as
+	// failing.
+	RetryTimeout time.Duration
 	// Token returns the token with which nodes and services are read for DNS; nil reads anonymously.
 	Token func() string
 	// Datacenter is the local datacenter.
@@ -32,7 +41,7 @@ type Config struct {
 	Logger     *slog.Logger
 	// LoadTimeout is the maximum time for the first load of an entry. Default 5s.
 	LoadTimeout time.Duration
-	// Wait is the maximum duration of a blocking query to the servers. Default 2m.
+	// Wait is the maximum duration of a subscription or blocking query to the servers. Default 2m.
 	Wait time.Duration
 	// DefaultWait is the duration of a client's blocking read that does not specify one; MaxWait is
 	// the maximum. Default 5m and 10m.
@@ -70,7 +79,8 @@ type Store struct {
 	loads  chan struct{}
 	owners ownerIndex
 
-	recentOwners ownerCache
+	recentOwners  ownerCache
+	subscriptions atomic.Int64 // number of entries that use or try to use subscriptions
 
 	mu      sync.RWMutex
 	entries map[key]*entry

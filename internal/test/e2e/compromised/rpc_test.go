@@ -103,6 +103,12 @@ func (a *rpcAttacker) clientRequests() map[string][]map[string]any {
 			{"t": []string{"log:trace"}, "k": a.token},
 			{"t": []string{"kv:"}, "k": a.token, "d": "dc1"},
 		},
+		"changes.subscribe": {
+			{"k": "health/service", "n": "consul", "t": a.token},
+			{"k": "health/connect", "n": "consul", "t": a.token, "d": "dc1", "s": true},
+			{"k": "health/service", "n": "consul", "t": a.token, "h": []byte("odd")},
+			{"k": "kv", "n": "secret/" + canary[:6], "t": a.token},
+		},
 		"server.describe":   {},
 		"server.await":      {{"n": 2, "b": true}, {"n": 200, "d": "unknown"}},
 		"credential.redeem": {},
