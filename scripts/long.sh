@@ -10,6 +10,7 @@ handovers   go test ./internal/test/chaos/locks -count=1 -timeout=1h -run TestIn
 silences    go test ./internal/cluster/consensus -count=1 -timeout=1h -run TestSilentLeader -v -silences=2000    # unresponsive leaders, with a simulated clock
 simulation  go run ./internal/test/simulation/cmd -schedules 900    # random operations and faults against in-process agents, with a simulated clock
 recovery    go run ./internal/test/simulation/cmd -recovery -schedules 500    # snapshot restores and cluster rebuilds across two datacenters and a peer, with a simulated clock
+subscriptions go test ./internal/test/simulation -count=1 -timeout=1h -run TestCachedResponsesEqualTheServers -subscriptions=200    # the cache of a client agent under random writes, ACL changes and faults, with a simulated clock
 chaos       go run ./internal/test/chaos/cmd -cycles 200            # 200 rounds of kill -9 against three servers
 datacenters go run ./internal/test/chaos/datacenters/cmd -runs 10   # partitions between two and three datacenters that are 40 ms apart (requires root on Linux)
 powercuts   go run ./internal/test/chaos/cmd -powercuts 200        # power loss on one or all servers (requires root and loop devices)

@@ -6,6 +6,9 @@
 // without a token or with one of the attacker's. Fields and parameters come from the OpenAPI document, and an operation
 // without a seed request fails the test.
 //
+// During each episode, the attacker also holds mutated subscriptions open on the server's RPC port, as a compromised
+// client host could. Their updates count as responses.
+//
 // The oracle uses only the HTTP API and the names of objects, and imports no code of the agent. It reports:
 //
 //   - a change of the victim's state, in the catalog or local to an agent, and any change by an anonymous caller

@@ -14,6 +14,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/ctl-sh/ctl/internal/server/endpoint/streamapi"
 	"github.com/ctl-sh/ctl/internal/test/agentproc"
 	"github.com/ctl-sh/ctl/internal/test/e2e/auditlog"
 )
@@ -79,6 +80,18 @@ func (res *results) markSeen(who caller, v violation) bool {
 // runEpisode sends the requests of an episode and reports each new violation.
 func (c *cluster) runEpisode(seed uint64, episode int, res *results) {
 	who, g := callers[episode%len(callers)], generator{c.corpus, rand.New(rand.NewPCG(seed, uint64(episode)))}
+	subscriber := generator{c.corpus, rand.New(rand.NewPCG(seed, ^uint64(episode)))}
+	subscriptions := make([]*streamapi.SubscribeRequest, episodeSubscriptions)
+	for i := range subscriptions {
+		subscriptions[i] = subscriber.nextSubscription(who.token)
+	}
+	unsubscribe := c.subscribe(who, subscriptions) // before the reset, which deletes and creates the victim's services
+	defer func() {
+		for _, v := range unsubscribe() {
+			res.findings.Add(1)
+			c.t.Errorf("%s %s\n\tevidence: %s\n\trepeat with -seed=%d -episode=%d", who.name, v.effect, v.detail, seed, episode)
+		}
+	}()
 	c.reset()
 	var history []request // the writes since the reset, and the current request
 	for i := 1; i <= episodeSize; i++ {
@@ -228,6 +241,7 @@ func TestPermissions(t *testing.T) {
 // which is what an attacker could do if no permission were checked.
 func (c *cluster) testOracle() {
 	c.reset()
+	c.testSubscriptionOracle()
 	var effects []string
 	seeds := slices.CompactFunc(slices.Clone(c.corpus.seeds), func(a, b seed) bool { return reflect.DeepEqual(a, b) })
 	g := generator{c.corpus, rand.New(rand.NewPCG(0, 0))}
