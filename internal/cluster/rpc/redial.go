@@ -8,6 +8,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/ctl-sh/ctl/internal/util/backoff"
 )
 
 const (
@@ -37,28 +39,28 @@ type redialLimiter struct {
 	members       func() int
 	priorityUntil *atomic.Int64 // Unix time in nanoseconds; see Pool.Prioritize
 
-	mu        sync.Mutex
+	mu        sync.Mutex // held during an attempt; gRPC makes one at a time
 	notBefore time.Time
 	lastErr   error
 }
 
-// dialUnlessDelayed is a Dialer. It repeats the last error instead of dialing if the last dial was too recent. That
-// includes a successful one, because a busy server accepts connections and then closes them.
+// dialUnlessDelayed is a Dialer. If the last dial was too recent, it waits and repeats the last error, so that the next
+// attempt has its full timeout. A successful dial counts too, because a busy server accepts connections and then closes
+// them.
 func (l *redialLimiter) dialUnlessDelayed(ctx context.Context, addr string) (net.Conn, error) {
 	l.mu.Lock()
-	now, err := time.Now(), l.lastErr
-	delayed := now.Before(l.notBefore) && now.UnixNano() >= l.priorityUntil.Load()
-	l.mu.Unlock()
-	if delayed {
-		return nil, err
+	defer l.mu.Unlock()
+	now := time.Now()
+	if now.Before(l.notBefore) && now.UnixNano() >= l.priorityUntil.Load() {
+		if l.lastErr == nil {
+			l.lastErr = errRedialDelayed // calls are waiting for this attempt; during later ones they fail immediately
+		} else {
+			backoff.Sleep(ctx, l.notBefore.Sub(now))
+		}
+		return nil, l.lastErr
 	}
 	conn, err := l.dial(ctx, addr)
-	notBefore := now.Add(RedialDelay(l.members()))
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if l.notBefore, l.lastErr = notBefore, err; err == nil {
-		l.lastErr = errRedialDelayed
-	}
+	l.notBefore, l.lastErr = now.Add(RedialDelay(l.members())), err
 	return conn, err
 }
 
