@@ -34,6 +34,11 @@ func (r *backRef) subscribe(ctx context.Context, req *streamapi.SubscribeRequest
 	return r.agent.role.subscribe(ctx, req, receive)
 }
 
+// awaitServer blocks until a server can serve this agent's cache again.
+func (r *backRef) awaitServer(ctx context.Context, dc string, need httpapi.Need) {
+	r.agent.role.forwarder.Await(ctx, dc, need)
+}
+
 func (r *backRef) handleUserEvent(e gossip.UserEvent) { r.agent.handleUserEvent(e) }
 
 // requestCatalogSync makes anti-entropy repeat the writes that were rejected.

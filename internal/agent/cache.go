@@ -13,6 +13,7 @@ func (a *Agent) initCaches(rt *config.Runtime) error {
 		Subscribe:        a.ref.subscribe,
 		TranslateOutside: addressTranslationDatacenter(rt),
 		RetryTimeout:     rt.Performance.RPCHoldTimeout,
+		Await:            a.ref.awaitServer,
 		Token:            a.tokens.DNSToken,
 		API:              client.New(a.apiWithCallerToken()),
 		Datacenter:       rt.Datacenter,

@@ -34,6 +34,8 @@ type Config struct {
 	// RetryTimeout is how long subscriptions may fail for lack of a leader or server before their entry counts as
 	// failing.
 	RetryTimeout time.Duration
+	// Await is like [httpapi.Config.Await], for subscriptions. It may be nil.
+	Await func(ctx context.Context, dc string, need httpapi.Need)
 	// Token returns the token with which nodes and services are read for DNS; nil reads anonymously.
 	Token func() string
 	// Datacenter is the local datacenter.

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/ctl-sh/ctl/internal/httpapi"
 	"github.com/ctl-sh/ctl/internal/server/endpoint/catalogapi"
 	"github.com/ctl-sh/ctl/internal/server/endpoint/streamapi"
 	"github.com/ctl-sh/ctl/internal/server/stream"
@@ -97,8 +98,29 @@ func (s *Store) subscribeEntry(ctx context.Context, k key, e *entry) error {
 		if backoff.SleepUntilSignal(ctx, signal, retry.Next()) {
 			retry.Reset()
 		}
+		if failure.KindOf(err).Retryable() {
+			s.awaitServer(ctx, k, stale, interruptedAt)
+		}
 	}
 	return ctx.Err()
+}
+
+// awaitServer blocks until a subscription for k is worth retrying. It returns in time for the entry to count as failing
+// after RetryTimeout, and that often from then on.
+func (s *Store) awaitServer(ctx context.Context, k key, stale bool, interruptedAt time.Time) {
+	if s.cfg.Await == nil || s.cfg.RetryTimeout <= 0 {
+		return
+	}
+	dc, need := k.dc, httpapi.NeedLeader
+	if strings.HasSuffix(dc, PeerSuffix) {
+		dc = ""
+	}
+	if stale {
+		need = httpapi.NeedState
+	}
+	ctx, cancel := context.WithTimeout(ctx, s.cfg.RetryTimeout-time.Since(interruptedAt)%s.cfg.RetryTimeout)
+	defer cancel()
+	s.cfg.Await(httpapi.WithBackgroundRetry(ctx), dc, need)
 }
 
 // The bounds of the backoff between failed subscriptions. The upper one is also how long an entry may stay outdated

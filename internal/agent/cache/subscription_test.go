@@ -262,3 +262,42 @@ func BenchmarkChange(b *testing.B) {
 		})
 	}
 }
+
+func TestSubscriptionWaitsForASignalDuringAnOutage(t *testing.T) {
+	const hold = 7 * time.Second
+	var recovered chan struct{}
+	await := func(c *Config, _ *httpapi.Config) {
+		recovered = make(chan struct{}) // in the test's bubble
+		c.RetryTimeout = hold
+		c.Await = func(ctx context.Context, _ string, _ httpapi.Need) {
+			select {
+			case <-recovered:
+			case <-ctx.Done():
+			}
+		}
+	}
+	runWithAgentPair(t, await, func(t *testing.T, p *agentPair) {
+		p.registerAll(webOne)
+		p.get(onWeb + "?cached")
+		p.takeUpdateBytes()
+		p.setOutage(failure.New(failure.Unavailable, "connection lost"), true)
+		p.registerAll(webTwo)
+		count := func() int {
+			synctest.Wait()
+			p.mu.Lock()
+			defer p.mu.Unlock()
+			return len(p.upstream)
+		}
+		before := count()
+		time.Sleep(hold - time.Second)
+		if got := count() - before; got != 0 {
+			t.Errorf("got %d requests during the outage, want 0", got)
+		}
+		p.takeUpdateBytes()
+		p.setOutage(nil, true)
+		close(recovered)
+		if p.takeUpdateBytes() == 0 {
+			t.Error("got no update right after the signal")
+		}
+	})
+}
