@@ -19,6 +19,8 @@ outage      go test ./internal/test/e2e/outage -count=1 -timeout=1h -long -v    
 snapshots   go run ./internal/test/bench/cmd snapshots            # save and restore a 1 GiB snapshot: time, memory and concurrent write rate (requires 8 GiB of disk and memory)
 mesh        go run ./internal/test/bench/cmd mesh                # time for an instance change to reach downstream proxies, with 5,000 services and 100 proxies
 fleet       go run ./internal/test/bench/cmd fleet               # load on three servers from 5,000 agents, when idle and after the leader or all servers are killed
+reconnect   go run ./internal/test/bench/cmd reconnect           # time until 5,000 agents have current data after all servers are killed and restarted (requires 10 GiB of memory)
+churn       go run ./internal/test/bench/cmd churn               # delay and server load while 2,000 agents watch a service of 2,000 instances with 20 changes per second
 catalog     go run ./internal/test/bench/cmd catalog -rounds 1    # large lists, watches, memory and restart with 100,000 and 200,000 service instances (requires Linux; compare with PEERS=consul=PATH)
 growth      ./scripts/growth.sh                                # scaling to 1,000,000 keys and 10,000 services; generates the charts in docs/explanation/scalability.md
 calm        go run ./internal/test/bench/cmd calm -calm 1h        # leader elections during one hour at full load

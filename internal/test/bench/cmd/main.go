@@ -21,9 +21,11 @@ import (
 	"github.com/ctl-sh/ctl/internal/test/agentproc"
 	"github.com/ctl-sh/ctl/internal/test/bench"
 	"github.com/ctl-sh/ctl/internal/test/bench/compare"
+	"github.com/ctl-sh/ctl/internal/test/bench/fleet"
 )
 
 func main() {
+	fleet.ExitIfWorker()
 	ctx, stop := agentproc.SignalContext()
 	defer stop()
 	if err := run(ctx, os.Args[1:]); err != nil {

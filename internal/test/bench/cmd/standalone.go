@@ -6,7 +6,6 @@ import (
 	"flag"
 	"fmt"
 	"os"
-	"runtime/debug"
 	"strconv"
 	"strings"
 	"time"
@@ -25,6 +24,8 @@ type standalone struct {
 var standaloneScenarios = append([]standalone{
 	{"mesh", "time for a service instance change to reach downstream proxies", runMesh},
 	{"fleet", "load on three servers from thousands of agents, when idle and after server crashes", runFleet},
+	{"reconnect", "time until 5,000 agents have current data after all servers are killed and restarted", runReconnect},
+	{"churn", "time for the changes of a large service to reach 2,000 agents, and the load on the servers", runChurn},
 }, linuxScenarios...)
 
 // parseFlags parses arguments that must all be flags.
@@ -62,10 +63,50 @@ func runMesh(ctx context.Context, w *workspace, fs *flag.FlagSet, args []string)
 
 func runFleet(ctx context.Context, w *workspace, fs *flag.FlagSet, args []string) error {
 	c := fleet.Config{Out: os.Stdout}
-	agents := fs.String("agents", "100,1000,5000", "comma-separated client agent counts to grow the cluster to, in ascending order")
-	fs.IntVar(&c.Watches, "watches", 3, "number of services each agent watches, in addition to its own and one shared service")
+	addOutageFlags(fs, &c)
 	fs.BoolVar(&c.Processes, "processes", false, "run the agents as real ctl processes for comparison; a host can run about 100")
 	fs.DurationVar(&c.Duration, "duration", time.Minute, "duration of the idle measurement")
+	if err := prepareFleet(ctx, w, fs, args, &c, "100,1000,5000"); err != nil {
+		return err
+	}
+	return fleet.Run(ctx, c)
+}
+
+func runReconnect(ctx context.Context, w *workspace, fs *flag.FlagSet, args []string) error {
+	c := fleet.Config{Out: os.Stdout}
+	addOutageFlags(fs, &c)
+	fs.DurationVar(&c.Duration, "duration", 25*time.Second, "time to watch for elections and lost locks after each recovery")
+	if err := prepareFleet(ctx, w, fs, args, &c, "5000"); err != nil {
+		return err
+	}
+	return fleet.RunOutage(ctx, c)
+}
+
+func runChurn(ctx context.Context, w *workspace, fs *flag.FlagSet, args []string) error {
+	c := fleet.Config{Out: os.Stdout}
+	var service fleet.WatchConfig
+	fs.IntVar(&service.Instances, "instances", 2000, "number of instances of the watched service")
+	fs.IntVar(&service.ChangesPerSecond, "rate", 20, "number of instances that change per second")
+	fs.IntVar(&service.Caches, "caches", 50, "number of agents with a full cache; the others decode and discard the changes")
+	fs.DurationVar(&c.Duration, "duration", time.Minute, "duration of the changes")
+	if err := prepareFleet(ctx, w, fs, args, &c, "2000"); err != nil {
+		return err
+	}
+	if service.Instances < 1 || service.ChangesPerSecond < 1 || service.Caches < 0 || c.Duration < time.Second {
+		return errors.New("-instances and -rate must be at least 1, -caches at least 0, and -duration at least 1s")
+	}
+	return fleet.RunWatch(ctx, c, service)
+}
+
+func addOutageFlags(fs *flag.FlagSet, c *fleet.Config) {
+	fs.IntVar(&c.Watches, "watches", 3, "number of services each agent watches, in addition to its own and one shared service")
+	fs.DurationVar(&c.Downtime, "downtime", 5*time.Second, "time between killing all servers and restarting them")
+}
+
+// prepareFleet adds the flags that all scenarios of package fleet have, parses args into c and prepares the workspace.
+func prepareFleet(ctx context.Context, w *workspace, fs *flag.FlagSet, args []string, c *fleet.Config, sizes string) error {
+	agents := fs.String("agents", sizes, "number of client agents; fleet accepts a comma-separated list in ascending order")
+	fs.IntVar(&c.AgentsPerWorker, "per-process", 1000, "number of simulated agents in each process")
 	if err := parseFlags(fs, args); err != nil {
 		return err
 	}
@@ -76,13 +117,10 @@ func runFleet(ctx context.Context, w *workspace, fs *flag.FlagSet, args []string
 		}
 		c.Agents = append(c.Agents, n)
 	}
-	if c.Watches < 0 {
-		return errors.New("-watches must be at least 0")
+	if c.Watches < 0 || c.AgentsPerWorker < 1 {
+		return errors.New("-watches must be at least 0, and -per-process at least 1")
 	}
-	debug.SetGCPercent(300) // each GC cycle stalls the responses of all agents for a long time
 	var err error
-	if c.Binary, c.Dir, err = w.prepare(ctx); err != nil {
-		return err
-	}
-	return fleet.Run(ctx, c)
+	c.Binary, c.Dir, err = w.prepare(ctx)
+	return err
 }

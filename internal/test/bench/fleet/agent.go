@@ -4,42 +4,46 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"net"
-	"net/url"
+	"slices"
 	"strings"
-	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/ctl-sh/ctl/internal/agent/antientropy"
+	"github.com/ctl-sh/ctl/internal/agent/cache"
 	"github.com/ctl-sh/ctl/internal/agent/checks"
 	"github.com/ctl-sh/ctl/internal/agent/coordinatesync"
 	"github.com/ctl-sh/ctl/internal/agent/local"
 	"github.com/ctl-sh/ctl/internal/api/client"
 	"github.com/ctl-sh/ctl/internal/cluster/identity"
+	"github.com/ctl-sh/ctl/internal/cluster/roster"
 	"github.com/ctl-sh/ctl/internal/cluster/routing"
 	"github.com/ctl-sh/ctl/internal/cluster/rpc"
-	"github.com/ctl-sh/ctl/internal/config"
 	"github.com/ctl-sh/ctl/internal/httpapi"
 	"github.com/ctl-sh/ctl/internal/httpapi/forward"
 	"github.com/ctl-sh/ctl/internal/httpapi/inprocess"
+	"github.com/ctl-sh/ctl/internal/server/endpoint/streamapi"
 	"github.com/ctl-sh/ctl/internal/state/coordinate"
 	"github.com/ctl-sh/ctl/internal/util/backoff"
 )
 
-// agent is a client agent without gossip, DNS and HTTP. It sends only its background requests and service watches to
-// the servers.
+// agent is a client agent without DNS, HTTP and the member list. It sends only its background requests and service
+// watches to the servers.
 type agent struct {
-	defaults *config.Config
-	node     local.Node
-	state    *local.State
-	pool     *rpc.Pool
-	forward  *forward.Forwarder
-	api      *client.Client
-	nodes    func() int // returns the number of cluster members
-	watched  []string
-	// announcedIndex is the index of the last response about announcedService.
-	announcedIndex atomic.Uint64
+	member     *member
+	state      *local.State
+	api        *client.Client
+	cache      *cache.Store
+	subscribe  streamapi.SubscribeFunc
+	components []func(context.Context, func()) error
+	watched    []string
+	arrivals   arrivalLog
+
+	// What Status has found so far, so that it need not look again.
+	synced     bool
+	markerPort int
 }
 
 // peer is the identity of a client agent on its connections.
@@ -75,7 +79,7 @@ func (c countingDispatcher) Forward(ctx context.Context, w httpapi.Placement, dc
 		c.counters.coordinates.Add(1)
 	case strings.HasPrefix(r.Path, "/v1/health/service/"):
 		c.counters.watches.Add(1)
-	default:
+	case !strings.HasPrefix(r.Path, "/v1/session/"):
 		c.counters.sync.Add(1)
 	}
 	return c.Dispatcher.Forward(ctx, w, dc, r)
@@ -91,38 +95,91 @@ func forwardedRoutes() []httpapi.Route {
 		"GET /v1/status/leader", "GET /v1/catalog/node/{node}", "GET /v1/health/node/{node}", "GET /v1/health/service/{service}",
 		"GET /v1/ctl/removed/{node}", "GET /v1/ctl/member/{node}", "PUT /v1/catalog/register", "PUT /v1/ctl/catalog",
 		"GET /v1/coordinate/node/{node}", "PUT /v1/coordinate/update",
+		"PUT /v1/session/create", "PUT /v1/session/renew/{id}", "PUT /v1/kv/{key...}",
 	} {
 		method, pattern, _ := strings.Cut(path, " ")
-		list = append(list, httpapi.Route{Method: method, Pattern: pattern, Where: httpapi.Server, Handle: never})
+		route := httpapi.Route{Method: method, Pattern: pattern, Where: httpapi.Server, Handle: never}
+		if method == "PUT" {
+			route.Where = httpapi.Leader
+		}
+		list = append(list, route)
 	}
 	return list
 }
 
-func newAgent(node local.Node, cluster string, f *fleet, watched []string, defaults *config.Config) (*agent, error) {
-	from := net.Dialer{Timeout: defaults.Limits.RPCHandshakeTimeout, LocalAddr: &net.TCPAddr{IP: net.ParseIP(node.Address)}}
-	a := &agent{defaults: defaults, node: node, nodes: func() int { return int(f.total.Load()) }, watched: watched}
-	a.pool = rpc.NewPool(rpc.PoolConfig{
+// newPool returns the connection pool of the agent at ip.
+func (w *worker) newPool(ip net.IP, cluster string) *rpc.Pool {
+	from := net.Dialer{Timeout: w.defaults.Limits.RPCHandshakeTimeout, LocalAddr: &net.TCPAddr{IP: ip}}
+	return rpc.NewPool(rpc.PoolConfig{
 		Identity: peer{cluster},
+		Members:  w.Size,
 		Dial: func(ctx context.Context, addr string) (net.Conn, error) {
-			f.sent.dials.Add(1)
+			w.sent.dials.Add(1)
 			conn, err := from.DialContext(ctx, "tcp", addr)
 			if err != nil {
 				return nil, err
 			}
-			return countedConn{conn, &f.sent.traffic}, nil
+			return countedConn{conn, &w.sent.traffic}, nil
 		},
 	})
-	a.forward = forward.New(forward.Config{Datacenter: node.Datacenter, Sources: []routing.Source{f}, Pool: a.pool})
+}
+
+// newAgent assembles the components as package agent does.
+func newAgent(w *worker, m *member, spec AgentSpec) (*agent, error) {
+	dc, defaults := m.tags["dc"], w.defaults
+	pool := w.newPool(m.ip.AsSlice(), m.tags["cluster"])
+	servers := roster.New(roster.Config{Datacenter: dc, Gossip: w, Pool: pool, Logger: slog.New(slog.DiscardHandler)})
+	forwarder := forward.New(forward.Config{Datacenter: dc, Sources: []routing.Source{servers.RoutingSource()}, Pool: pool})
 	mux, err := httpapi.NewMux(httpapi.Config{
-		Routes: forwardedRoutes(), Dispatcher: countingDispatcher{a.forward, &f.sent}, NodeName: node.Name,
-		RetryTimeout: defaults.Performance.RPCHoldTimeout, ForwardTimeout: defaults.Limits.RPCClientTimeout,
+		Routes:         forwardedRoutes(),
+		Dispatcher:     countingDispatcher{forwarder, &w.sent},
+		NodeName:       m.name,
+		RetryTimeout:   defaults.Performance.RPCHoldTimeout,
+		Await:          forwarder.Await,
+		ForwardTimeout: defaults.Limits.RPCClientTimeout,
 	})
 	if err != nil {
 		return nil, err
 	}
-	a.api = client.New(inprocess.Transport(mux.Do))
-	a.state = local.New(local.Config{Node: node}, checks.New(checks.Config{}))
-	service, err := local.ParseService(fmt.Appendf(nil, `{"Name":%q,"Port":8080,"Check":{"TTL":"24h","Status":"passing"}}`, watched[0]))
+	a := &agent{member: m, watched: spec.Watched, api: client.New(inprocess.Transport(mux.Do))}
+	subscribe := streamapi.NewRemoteSubscriber(forwarder)
+	a.subscribe = func(ctx context.Context, req *streamapi.SubscribeRequest, receive func(*streamapi.Update) error) error {
+		w.sent.watches.Add(1)
+		return subscribe(ctx, req, receive)
+	}
+	a.cache = cache.New(cache.Config{
+		API:          a.api,
+		Subscribe:    a.subscribe,
+		RetryTimeout: defaults.Performance.RPCHoldTimeout,
+		Await:        forwarder.Await,
+		Datacenter:   dc,
+		IdleAfter:    2 * waitTimeout, // no DNS queries keep the entries in use
+	})
+	a.state = local.New(local.Config{Node: local.Node{
+		ID:              m.tags["id"],
+		Name:            m.name,
+		Address:         spec.Addr,
+		Datacenter:      dc,
+		TaggedAddresses: map[string]string{"lan": spec.Addr, "wan": spec.Addr},
+		Meta:            map[string]string{"consul-network-segment": ""},
+	}}, checks.New(checks.Config{}))
+	moves := 0.0
+	coordinates := coordinatesync.New(coordinatesync.Config{
+		Node:        m.name,
+		Nodes:       w.Size,
+		RateTarget:  defaults.SyncCoordinateRateTarget,
+		MinInterval: defaults.SyncCoordinateIntervalMin,
+		Current: func() coordinate.Coordinate { // each time far enough from the last one to be sent
+			moves += 0.01
+			vec := append([]float64{moves}, make([]float64, coordinate.Dimensions-1)...)
+			return coordinate.Coordinate{Vec: vec, Error: 0.1, Height: 1e-5}
+		},
+	}, a.api)
+	syncer := antientropy.New(antientropy.Config{Nodes: w.Size}, a.state, a.api)
+	a.components = append(a.components, servers.Run, forwarder.Run, a.cache.Run, syncer.Run, coordinates.Run)
+
+	definition := fmt.Appendf(nil, `{"Name":%q,"Port":8080,"Check":{"TTL":"24h","Status":"passing"}}`, spec.Service)
+	service, err := local.ParseService(definition)
 	if err == nil {
 		err = service.Validate()
 	}
@@ -132,44 +189,44 @@ func newAgent(node local.Node, cluster string, f *fleet, watched []string, defau
 	return a, err
 }
 
-// run behaves like a client agent until ctx is done.
-func (a *agent) run(ctx context.Context) {
-	var work sync.WaitGroup
-	defer func() { _ = a.pool.Close() }() // all users of the connections have exited
-	defer work.Wait()
-	ready := make(chan struct{})
-	work.Go(func() { _ = a.forward.Run(ctx, func() { close(ready) }) })
-	<-ready
-	work.Go(func() { _ = antientropy.New(antientropy.Config{Nodes: a.nodes}, a.state, a.api).Run(ctx, func() {}) })
-	moves := 0.0
-	work.Go(func() {
-		_ = coordinatesync.New(coordinatesync.Config{
-			Node: a.node.Name, Nodes: a.nodes, RateTarget: a.defaults.SyncCoordinateRateTarget, MinInterval: a.defaults.SyncCoordinateIntervalMin,
-			Current: func() coordinate.Coordinate { // each time far enough from the last one to be sent
-				moves += 0.01
-				return coordinate.Coordinate{Vec: append([]float64{moves}, make([]float64, coordinate.Dimensions-1)...), Error: 0.1, Height: 1e-5}
-			},
-		}, a.api).Run(ctx, func() {})
-	})
-	for _, name := range append([]string{announcedService}, a.watched...) {
-		work.Go(func() { a.watchService(ctx, name) })
+// start starts the components, which run until the process exits, and looks up the watched services as DNS does.
+func (a *agent) start(ctx context.Context) error {
+	for _, run := range a.components {
+		ready := make(chan struct{})
+		go func() { _ = run(context.Background(), func() { close(ready) }) }() // none fails
+		<-ready
 	}
-}
-
-// announcedService is the service that all agents watch.
-const announcedService = "announced"
-
-// watchService watches a service's instances, as an agent does for DNS.
-func (a *agent) watchService(ctx context.Context, name string) {
-	ctx = httpapi.WithBackgroundRetry(ctx)
-	query := func(ctx context.Context, index uint64) (at, next uint64, err error) {
-		o := client.Options{Stale: true, Index: index, Wait: a.defaults.MaxQueryTime}
-		resp, err := a.api.Get(ctx, "/v1/health/service/"+url.PathEscape(name), o, nil)
-		return resp.Index, resp.Index, err
-	}
-	for at, err := range client.Watch(ctx, 0, backoff.New(time.Second, 30*time.Second), query) {
-		if err == nil && name == announcedService {
-			a.announcedIndex.Store(at)
+	for _, name := range a.watched {
+		for {
+			s, err := a.cache.Service(ctx, "", name, cache.Options{Wait: true})
+			if s != nil {
+				break
+			}
+			if !backoff.Sleep(ctx, 100*time.Millisecond) {
+				return errors.Join(ctx.Err(), err)
+			}
 		}
 	}
+	return nil
+}
+
+// isSynced reports whether the catalog has received the agent's registrations.
+func (a *agent) isSynced() bool {
+	a.synced = a.synced || len(a.state.Pending()) == 0
+	return a.synced
+}
+
+// hasMarker reports whether every watched service in the cache has an instance with the port. It sends no request.
+func (a *agent) hasMarker(port int) bool {
+	if a.markerPort == port {
+		return true
+	}
+	for _, name := range a.watched {
+		s, _ := a.cache.Service(context.Background(), "", name, cache.Options{}) // nil if it is not cached
+		if s == nil || !slices.ContainsFunc(s.Instances, func(i cache.Instance) bool { return i.Port == port }) {
+			return false
+		}
+	}
+	a.markerPort = port
+	return true
 }

@@ -26,13 +26,17 @@ type member struct {
 	endpoint *endpoint
 	// server is the name of the only other member that this agent knows, or "".
 	server string
+	// knowsAll gives this agent the full member list.
+	knowsAll bool
 	// message is this agent's memberlist alive message.
 	message []byte
 }
 
-// join starts gossip and does a push/pull with one of the servers, like an agent with retry_join. template is a member
-// whose protocol versions the agent uses, and total is the cluster size.
-func (m *member) join(ctx context.Context, n *network, template gossip.Member, total int, servers []string) error {
+// join starts gossip and, if pushPull is set, does a push/pull with one of the servers like an agent with retry_join.
+// template is a member whose protocol versions the agent uses, and total is the cluster size.
+func (m *member) join(
+	ctx context.Context, n *network, template gossip.Member, total int, servers []string, pushPull bool,
+) error {
 	c := memberlist.DefaultLANConfig()
 	t := gossip.DefaultTiming(gossip.LAN)
 	c.GossipNodes, c.GossipInterval = t.GossipNodes, t.GossipInterval
@@ -40,6 +44,10 @@ func (m *member) join(ctx context.Context, n *network, template gossip.Member, t
 	// memberlist scales these only by the number of members that it knows.
 	c.PushPullInterval = time.Duration(pushPullScale(total) * float64(c.PushPullInterval))
 	c.SuspicionMult = t.SuspicionMult * logScale(total)
+	knowsOthers := m.knowsAll || m.server != ""
+	if !knowsOthers {
+		c.GossipInterval, c.ProbeInterval = 0, 0 // the timers would find nothing to do
+	}
 	c.EnableCompression = false // it would cost this process more than the servers
 	m.endpoint = n.newEndpoint(m.ip)
 	c.Name, c.Transport = m.name, m.endpoint
@@ -52,10 +60,13 @@ func (m *member) join(ctx context.Context, n *network, template gossip.Member, t
 	if m.list, err = memberlist.Create(c); err != nil {
 		return fmt.Errorf("start gossip for %s: %w", m.name, err)
 	}
+	m.message = m.encodeAliveMessage(template, n.port)
+	if !pushPull && !knowsOthers {
+		return m.broadcastAlive(servers, 1)
+	}
 	if err := m.pushPull(ctx, servers[rand.IntN(len(servers))]); err != nil {
 		return err
 	}
-	m.message = m.encodeAliveMessage(template, n.port)
 	return m.broadcastAlive(servers, retransmitCount(total))
 }
 
@@ -103,7 +114,7 @@ var errUnknown = errors.New("this agent knows only one other member")
 
 // NotifyAlive implements memberlist.AliveDelegate.
 func (m *member) NotifyAlive(other *memberlist.Node) error {
-	if other.Name == m.name || other.Name == m.server {
+	if m.knowsAll || other.Name == m.name || other.Name == m.server {
 		return nil
 	}
 	return errUnknown

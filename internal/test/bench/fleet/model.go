@@ -15,7 +15,7 @@ type serverLoad struct {
 	pushPullBytes        float64 // push/pull over TCP
 	connections          float64 // new RPC connections
 	sync, coordinates    float64 // anti-entropy and coordinate requests
-	watches              float64 // responses to blocking queries
+	watches              float64 // new subscriptions, and loads of cache entries
 	requestBytes         float64 // on the RPC connections, including pings
 }
 
@@ -46,9 +46,8 @@ func expectedLoad(n, w int) serverLoad {
 	return serverLoad{
 		packets: probes, packetBytes: probes * probeBytes,
 		pushPullBytes: exchanges * 2 * members * stateBytes,
-		connections:   agents * (servers - 1) / servers / math.Max(150, members/(64*servers)),
-		sync:          sync, coordinates: coordinates, watches: float64(w) * agents / c.MaxQueryTime.Seconds(),
-		requestBytes: sync*syncBytes + coordinates*coordBytes + agents*pingBytes/10,
+		sync:          sync, coordinates: coordinates, watches: float64(w) * agents / (subscriptionWait * 3 / 4).Seconds(),
+		requestBytes: sync*syncBytes + coordinates*coordBytes + float64(n)*pingBytes/10, // each agent is connected to each server
 	}
 }
 

@@ -23,8 +23,7 @@ func TestDocsMatchModel(t *testing.T) {
 		{"Member list KiB", func(l serverLoad) float64 { return l.pushPullBytes / 1024 }},
 		{"Anti-entropy requests", func(l serverLoad) float64 { return l.sync }},
 		{"Coordinate requests", func(l serverLoad) float64 { return l.coordinates }},
-		{"Watch responses", func(l serverLoad) float64 { return l.watches }},
-		{"New connections", func(l serverLoad) float64 { return l.connections }},
+		{"Subscription renewals", func(l serverLoad) float64 { return l.watches }},
 		{"RPC KiB", func(l serverLoad) float64 { return l.requestBytes / 1024 }},
 	} {
 		want := "| " + row.name + " |"

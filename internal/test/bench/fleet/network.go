@@ -22,7 +22,6 @@ type network struct {
 	port    uint16
 	packets traffic // exchanged with servers over UDP
 	streams traffic // exchanged with servers over TCP
-	work    sync.WaitGroup
 
 	mu     sync.RWMutex
 	agents map[netip.Addr]*endpoint
@@ -58,6 +57,7 @@ func (c countedConn) Write(b []byte) (int, error) {
 	return n, err
 }
 
+// openNetwork returns a network that stays open until the process exits.
 func openNetwork() (*network, error) {
 	ln, err := net.Listen("tcp4", "0.0.0.0:0")
 	if err != nil {
@@ -72,15 +72,9 @@ func openNetwork() (*network, error) {
 	if err := errors.Join(n.udp.SetControlMessage(ipv4.FlagDst, true), pc.SetReadBuffer(8<<20)); err != nil {
 		return nil, errors.Join(fmt.Errorf("enable destination addresses on received packets: %w", err), pc.Close(), ln.Close())
 	}
-	n.work.Go(n.receiveLoop)
-	n.work.Go(n.acceptLoop)
+	go n.receiveLoop()
+	go n.acceptLoop()
 	return n, nil
-}
-
-func (n *network) close() error {
-	err := errors.Join(n.udp.Close(), n.tcp.Close())
-	n.work.Wait()
-	return err
 }
 
 // endpointAt returns the agent with an address, or nil.

@@ -20,9 +20,9 @@ func (f *fleet) runProcesses(ctx context.Context) error {
 	}()
 	n := f.Agents[len(f.Agents)-1]
 	fmt.Fprintf(f.Out, "%d servers, %d agent processes\n", servers, n)
-	err := f.measurePhase("agent startup", func() error {
+	err := f.measurePhase(ctx, "agent startup", func() error {
 		for i, addr := range f.alloc.Loopback(n) {
-			name := fmt.Sprintf("agent-%05d", i)
+			name := agentName(i)
 			p, err := agentproc.Start(agentproc.Spec{
 				Binary: f.Binary, Dir: filepath.Join(f.Dir, name), Name: name, Bind: addr,
 				Join: []string{f.procs[0].Spec.Bind, f.procs[1].Spec.Bind, f.procs[2].Spec.Bind},
@@ -53,7 +53,7 @@ func (f *fleet) runProcesses(ctx context.Context) error {
 		}
 		return cpu, resident
 	}
-	return f.measurePhase(atRest, func() error {
+	return f.measurePhase(ctx, atRest, func() error {
 		before, _ := used()
 		if !backoff.Sleep(ctx, f.Duration) {
 			return ctx.Err()

@@ -1,102 +1,89 @@
 package fleet
 
 import (
+	"bytes"
 	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
 	"net/http"
-	"net/netip"
+	"os"
 	"path/filepath"
 	"slices"
 	"strings"
-	"sync"
-	"sync/atomic"
 	"time"
 
-	"github.com/google/uuid"
 	"golang.org/x/sync/errgroup"
 
-	"github.com/ctl-sh/ctl/internal/agent/local"
+	"github.com/ctl-sh/ctl/internal/api"
 	"github.com/ctl-sh/ctl/internal/cluster/gossip"
-	"github.com/ctl-sh/ctl/internal/config"
 	"github.com/ctl-sh/ctl/internal/test/agentproc"
 	"github.com/ctl-sh/ctl/internal/util/backoff"
-	"github.com/ctl-sh/ctl/internal/util/watchable"
 )
 
-// Config describes a measurement. All fields except Processes are required.
+// Config describes a measurement.
 type Config struct {
 	Binary string // path to the ctl binary
 	Dir    string // for the servers' data
-	// Agents are the numbers of client agents to measure, in ascending order: the cluster grows. Watches is the number
-	// of services that each of them watches, besides its own and one that all watch.
-	Agents  []int
+	// Agents are the numbers of client agents to measure, in ascending order: the cluster grows. Only Run uses more than
+	// the last. AgentsPerWorker of them share a process.
+	Agents          []int
+	AgentsPerWorker int
+	// Watches is the number of services that each agent watches, besides its own and one that all watch.
 	Watches int
-	// Processes starts the agents as real ctl processes, without watches. Run then measures only their startup and the
-	// idle phase. A host can run fewer of them, and their results show whether the in-process agents cost the servers
-	// as much.
+	// Processes makes Run start the agents as real ctl processes, without watches. It then measures only their startup
+	// and the idle phase. A host can run fewer of them, and their results show whether the simulated agents cost the
+	// servers as much.
 	Processes bool
-	// Duration is the length of the idle phase.
+	// Duration is the length of the idle phases, or of the changes in RunWatch.
 	Duration time.Duration
+	// Downtime is how long all servers stay down.
+	Downtime time.Duration
 	Out      io.Writer
 }
 
 const (
 	servers = 3
-	// instances is the number of instances of each service.
+	// instances is the number of agents that register each service.
 	instances = 10
-	// maxConcurrentJoins is the number of agents that join at the same time. With more, this process gets too little
-	// CPU on two cores to respond for thousands of agents in time, and they lose their connections.
-	maxConcurrentJoins = 2
-	// maxReconnecting is the number of agents that this process can reconnect at once. With 5,000 on two cores, its
-	// handshakes take longer than agents wait for them, and it never finishes.
-	maxReconnecting = 2000
+	// agentsPerLock is the number of agents for each one that holds a lock.
+	agentsPerLock = 100
+	// startBatch is the number of agents that one call starts.
+	startBatch = 500
 	// waitTimeout bounds each wait, even on a busy host.
 	waitTimeout = 15 * time.Minute
+	// sharedService is the service that all agents watch.
+	sharedService = "shared"
 
 	atRest = "idle"
 )
 
-// fleet is a running cluster. It implements routing.Source for all agents, because n lists of n members would be too
-// large.
+// fleet is a running cluster.
 type fleet struct {
 	Config
 	procs   []*agentproc.Process
+	workers []*workerProcess
 	http    *http.Client
-	net     *network
-	agents  []*agent
-	members []*member
-	sent    requestCounters
-	gossip  []string // the servers' addresses
+	known   []gossip.Member // the servers
+	gossip  []string        // the servers' addresses
 	alloc   agentproc.Allocator
-	addrs   []string     // free addresses for agents
-	total   atomic.Int64 // members of the cluster
-	changes watchable.Value[uint64]
-	changed int // number of changes of the announced service
-
-	mu    sync.RWMutex
-	known []gossip.Member // servers first
+	addrs   []string // free addresses for agents
+	agents  int      // started so far
+	// markerPort is the port of the marker, an external instance of each watched service. It grows with each change.
+	markerPort int
 }
 
-// Members implements routing.Source.
-func (f *fleet) Members() []gossip.Member {
-	f.mu.RLock()
-	defer f.mu.RUnlock()
-	return f.known
-}
-
-// Changes implements routing.Source.
-func (f *fleet) Changes() *watchable.Value[uint64] { return &f.changes }
-
-// Run performs the measurement and prints the results.
-func Run(ctx context.Context, c Config) error {
+// withServers runs a measurement in a cluster that has no agents yet, and then kills all processes.
+func withServers(ctx context.Context, c Config, measure func(context.Context, *fleet) error) error {
 	ctx, cancel := context.WithTimeout(ctx, 2*waitTimeout)
 	defer cancel()
-	f := &fleet{Config: c, http: &http.Client{}}
+	f := &fleet{Config: c, http: &http.Client{Transport: &http.Transport{MaxIdleConnsPerHost: 64}}, markerPort: 10000}
 	defer f.http.CloseIdleConnections()
 	defer func() {
+		for _, w := range f.workers {
+			w.kill()
+		}
 		for _, p := range f.procs {
 			p.Kill()
 		}
@@ -104,66 +91,143 @@ func Run(ctx context.Context, c Config) error {
 	if err := f.startServers(ctx); err != nil {
 		return err
 	}
-	if c.Processes {
-		return f.runProcesses(ctx)
-	}
-	var err error
-	if f.net, err = openNetwork(); err != nil {
-		return err
-	}
-	var running sync.WaitGroup
-	defer func() {
-		cancel()
-		running.Wait()
-		for _, m := range f.members {
-			if m.list != nil {
-				_ = m.list.Shutdown() // the agent is exiting anyway
+	return measure(ctx, f)
+}
+
+// Run measures all phases of a cluster's life, from the agents' first push/pull to an outage, and prints the results.
+func Run(ctx context.Context, c Config) error {
+	return withServers(ctx, c, func(ctx context.Context, f *fleet) error {
+		if c.Processes {
+			return f.runProcesses(ctx)
+		}
+		for _, n := range c.Agents {
+			if err := f.measureStartup(ctx, n, true); err != nil {
+				return err
+			}
+			err := f.measurePhase(ctx, "20 full gossip syncs (push/pull)", func() error {
+				return f.workers[0].call(ctx, "PushPull", slices.Repeat(f.gossip[:1], 20), nil)
+			})
+			if err != nil {
+				return err
+			}
+			if err := f.measurePhase(ctx, atRest, func() error { backoff.Sleep(ctx, c.Duration); return ctx.Err() }); err != nil {
+				return err
 			}
 		}
-		_ = f.net.close()
-	}()
-	for _, n := range c.Agents {
-		fmt.Fprintf(c.Out, "%d servers, %d agents with %d watches each\n", servers, n, c.Watches+2)
-		if err := f.measurePhase("agent startup", func() error { return f.startAgents(ctx, n, &running) }); err != nil {
+		return f.measureFailures(ctx)
+	})
+}
+
+// RunOutage is Run without the idle phase and the agents' first push/pull, which takes most of its time.
+func RunOutage(ctx context.Context, c Config) error {
+	return withServers(ctx, c, func(ctx context.Context, f *fleet) error {
+		if err := f.measureStartup(ctx, c.Agents[len(c.Agents)-1], false); err != nil {
 			return err
 		}
-		if err := f.measurePhase("20 full gossip syncs (push/pull)", func() error { return f.runPushPulls(ctx, 20) }); err != nil {
+		return f.measureFailures(ctx)
+	})
+}
+
+// measureStartup grows the cluster to n agents, each with its watches.
+func (f *fleet) measureStartup(ctx context.Context, n int, pushPull bool) error {
+	fmt.Fprintf(f.Out, "%d servers, %d agents with %d watches each\n", servers, n, f.Watches+2)
+	return f.measurePhase(ctx, "agent startup", func() error {
+		if err := f.changeMarkers(ctx, n); err != nil {
 			return err
 		}
-		if err := f.measurePhase(atRest, func() error { backoff.Sleep(ctx, c.Duration); return ctx.Err() }); err != nil {
+		return f.startAgents(ctx, n, pushPull, func(i int) []string {
+			watched := []string{sharedService}
+			for k := range f.Watches + 1 {
+				watched = append(watched, serviceName(i+k*7, n))
+			}
+			return watched
+		})
+	})
+}
+
+// serviceName returns the service that agent i of n registers.
+func serviceName(i, n int) string { return fmt.Sprintf("service-%04d", i%((n+instances-1)/instances)) }
+
+// measureFailures measures how soon a change reaches all agents: normally, after the leader was killed, and after all
+// servers were. It fails if a lock was lost.
+func (f *fleet) measureFailures(ctx context.Context) error {
+	for _, w := range f.workers {
+		if err := w.call(ctx, "HoldLocks", agentsPerLock, nil); err != nil {
 			return err
 		}
 	}
-	if err := f.measurePhase("one change watched by all agents", func() error { return f.changeAndAwaitAgents(ctx) }); err != nil {
+	err := f.measurePhase(ctx, "all services changed", func() error { return f.changeAndAwaitAgents(ctx, time.Now()) })
+	if err != nil {
 		return err
 	}
-	err = f.measurePhase("leader killed and restarted", func() error {
+	err = f.measurePhase(ctx, "leader killed and restarted", func() error {
 		leader, err := f.awaitLeader(ctx)
-		if err == nil {
-			err = f.restartServers(leader)
+		if err != nil {
+			return err
 		}
-		return errors.Join(err, f.changeAndAwaitAgents(ctx))
+		return f.measureRestart(ctx, 0, leader)
 	})
 	if err != nil {
 		return err
 	}
-	if len(f.agents) > maxReconnecting {
-		fmt.Fprintf(c.Out, "skipping the full outage test with more than %d agents\n", maxReconnecting)
-		return nil
+	return f.measurePhase(ctx, "all servers killed and restarted", func() error {
+		return f.measureRestart(ctx, f.Downtime, slices.Clone(f.procs)...)
+	})
+}
+
+// measureRestart kills servers, starts them again after downtime, and changes all services. It keeps watching the
+// cluster for Config.Duration after all agents have the changes, because an election or a lost lock may come late.
+func (f *fleet) measureRestart(ctx context.Context, downtime time.Duration, ps ...*agentproc.Process) error {
+	before, err := f.countElections()
+	if err != nil {
+		return err
 	}
-	return f.measurePhase("all servers killed and restarted", func() error {
-		if err := errors.Join(f.restartServers(f.procs...), f.changeAndAwaitAgents(ctx)); err != nil {
+	for _, p := range ps {
+		p.Kill()
+	}
+	backoff.Sleep(ctx, downtime)
+	began := time.Now()
+	var addrs []string
+	for _, p := range ps {
+		next, err := agentproc.Start(p.Spec)
+		if err != nil {
 			return err
 		}
-		// A real agent would have given the servers the complete list of members.
-		for _, m := range f.members {
-			if err := m.broadcastAlive(f.gossip, 1); err != nil {
-				return err
-			}
+		f.procs[slices.Index(f.procs, p)] = next
+		addrs = append(addrs, f.gossip[slices.IndexFunc(f.known, func(m gossip.Member) bool { return m.Name == p.Spec.Name })])
+	}
+	group, groupCtx := errgroup.WithContext(ctx)
+	// A server would get the member list from the first agent that it contacts.
+	group.Go(func() error { return f.workers[0].call(groupCtx, "PushPull", addrs, nil) })
+	group.Go(func() error { return f.changeAndAwaitAgents(groupCtx, began) })
+	if err := group.Wait(); err != nil {
+		return err
+	}
+	backoff.Sleep(ctx, f.Duration)
+	after, electionsErr := f.countElections()
+	s, statusErr := f.status(ctx)
+	missing, missingErr := f.unhealthyAgents(ctx)
+	if err := errors.Join(electionsErr, statusErr, missingErr); err != nil {
+		return err
+	}
+	fmt.Fprintf(f.Out, "  %v later: %d leaders elected (goal: 1), %d nodes failed (goal: 0), %d of %d locks lost (goal: 0); "+
+		"at most %.1f s between renewals\n", f.Duration, after-before, len(missing), s.LostLocks, s.Locks, s.RenewalGap.Seconds())
+	if s.LostLocks > 0 {
+		return fmt.Errorf("%d locks were lost", s.LostLocks)
+	}
+	return nil
+}
+
+// countElections returns how often a server has become the leader.
+func (f *fleet) countElections() (n int, err error) {
+	for _, p := range f.procs {
+		log, err := os.ReadFile(p.LogPath())
+		if err != nil {
+			return 0, err
 		}
-		backoff.Sleep(ctx, c.Duration)
-		return ctx.Err()
-	})
+		n += bytes.Count(log, []byte("acquired leadership"))
+	}
+	return n, nil
 }
 
 func (f *fleet) startServers(ctx context.Context) error {
@@ -226,150 +290,192 @@ func (f *fleet) awaitLeader(ctx context.Context) (*agentproc.Process, error) {
 	}
 }
 
-// restartServers kills servers and starts them again.
-func (f *fleet) restartServers(ps ...*agentproc.Process) error {
-	ps = slices.Clone(ps)
-	for _, p := range ps {
-		p.Kill()
-	}
-	for _, p := range ps {
-		next, err := agentproc.Start(p.Spec)
-		if err != nil {
-			return err
-		}
-		f.procs[slices.Index(f.procs, p)] = next
-	}
-	return nil
-}
-
-// startAgents starts agents until there are n, and waits until the catalog has their services.
-func (f *fleet) startAgents(ctx context.Context, n int, running *sync.WaitGroup) error {
-	template, defaults := f.known[0], config.Default()
-	total, first := n+servers, len(f.agents)
-	f.total.Store(int64(total))
-	services := (n + instances - 1) / instances
-	known := slices.Clone(f.known)
-	for i := first; i < n; i++ {
-		if len(f.addrs) == 0 {
-			f.addrs = f.alloc.Loopback(250)
-		}
-		addr := f.addrs[0]
-		f.addrs = f.addrs[1:]
-		m := &member{name: fmt.Sprintf("agent-%05d", i), ip: netip.MustParseAddr(addr), tags: map[string]string{"role": "node", "id": uuid.NewString()}}
-		for _, tag := range []string{"dc", "segment", "vsn", "vsn_min", "vsn_max", "build", "cluster"} {
-			m.tags[tag] = template.Tags[tag]
-		}
-		if i < servers {
-			m.server = known[i].Name // each server is probed by one agent, as often as with full membership
-		}
-		f.members = append(f.members, m)
-		known = append(known, gossip.Member{Name: m.name, Addr: addr, Tags: m.tags, Status: gossip.StatusAlive})
-		var watched []string
-		for k := range f.Watches + 1 {
-			watched = append(watched, fmt.Sprintf("service-%04d", (i+k*7)%services))
-		}
-		node := f.catalogNode(m, template.Tags["dc"])
-		a, err := newAgent(node, template.Tags["cluster"], f, watched, defaults)
-		if err != nil {
-			return err
-		}
-		f.agents = append(f.agents, a)
-	}
-	f.mu.Lock()
-	f.known = known
-	f.mu.Unlock()
-	f.changes.Update(func(n uint64) uint64 { return n + 1 })
+// startAgents starts agents until there are n, and waits until the catalog has their nodes and services. watched
+// returns the services that an agent caches.
+func (f *fleet) startAgents(ctx context.Context, n int, pushPull bool, watched func(i int) []string) error {
 	began := time.Now()
-	var group errgroup.Group
-	group.SetLimit(maxConcurrentJoins)
-	for i, m := range f.members[first:] {
-		group.Go(func() error {
-			if ctx.Err() != nil {
-				return ctx.Err()
-			}
-			if err := m.join(ctx, f.net, template, total, f.gossip); err != nil {
+	args := StartArgs{Servers: f.known, Total: n + servers, PushPull: pushPull}
+	for _, w := range f.workers { // tells them the new size
+		if err := w.call(ctx, "Start", args, nil); err != nil {
+			return err
+		}
+	}
+	for f.agents < n {
+		if f.agents == len(f.workers)*f.AgentsPerWorker {
+			w, err := startWorker()
+			if err != nil {
 				return err
 			}
-			running.Go(func() { f.agents[first+i].run(ctx) })
-			if (first+i+1)%500 == 0 {
-				fmt.Fprintf(f.Out, "  %d agents joined after %.0f s\n", first+i+1, time.Since(began).Seconds())
+			f.workers = append(f.workers, w)
+		}
+		args.Agents = nil
+		for end := min(n, f.agents+startBatch, len(f.workers)*f.AgentsPerWorker); f.agents < end; f.agents++ {
+			if len(f.addrs) == 0 {
+				f.addrs = f.alloc.Loopback(250)
 			}
-			return nil
-		})
+			args.Agents = append(args.Agents, AgentSpec{f.agents, f.addrs[0], serviceName(f.agents, n), watched(f.agents)})
+			f.addrs = f.addrs[1:]
+		}
+		if err := f.workers[len(f.workers)-1].call(ctx, "Start", args, nil); err != nil {
+			return err
+		}
+		fmt.Fprintf(f.Out, "  %d agents started after %.0f s\n", f.agents, time.Since(began).Seconds())
 	}
-	if err := group.Wait(); err != nil {
+	if err := f.awaitMembers(ctx); err != nil {
 		return err
 	}
-	return f.awaitAllAgents(ctx, "services synced to the catalog", func(a *agent) bool { return len(a.state.Pending()) == 0 })
+	return f.awaitAllAgents(ctx, began, "services synced to the catalog", "", func(s Status) int { return s.Unsynced })
 }
 
-// awaitAllAgents waits until done is true for all agents, and prints when it was for half and for 99 % of them.
-func (f *fleet) awaitAllAgents(ctx context.Context, what string, done func(*agent) bool) error {
+// awaitMembers waits until the leader has seen all agents in gossip, and then passes that list to the other servers.
+func (f *fleet) awaitMembers(ctx context.Context) error {
+	for previous := 0; ; {
+		missing, err := f.unhealthyAgents(ctx)
+		if err != nil {
+			return err
+		}
+		if len(missing) == 0 {
+			return f.workers[0].call(ctx, "PushPull", slices.Repeat(f.gossip, 2), nil)
+		}
+		for _, w := range f.workers {
+			if len(missing) != previous {
+				break // the leader is still registering them
+			}
+			if err := w.call(ctx, "Announce", missing, nil); err != nil {
+				return err
+			}
+		}
+		if previous = len(missing); !backoff.Sleep(ctx, time.Second) {
+			return ctx.Err()
+		}
+	}
+}
+
+// unhealthyAgents returns the names of the agents without a passing serfHealth check.
+func (f *fleet) unhealthyAgents(ctx context.Context) (map[string]bool, error) {
+	var passing []struct{ Node, CheckID string }
+	if err := f.getJSON(ctx, f.procs[0], "/v1/health/state/passing", &passing); err != nil {
+		return nil, err
+	}
+	names := map[string]bool{}
+	for i := range f.agents {
+		names[agentName(i)] = true
+	}
+	for _, c := range passing {
+		if c.CheckID == api.SerfHealthCheckID {
+			delete(names, c.Node)
+		}
+	}
+	return names, nil
+}
+
+func agentName(i int) string { return fmt.Sprintf("agent-%05d", i) }
+
+// status returns the sum of all workers.
+func (f *fleet) status(ctx context.Context) (Status, error) {
+	each := make([]Status, len(f.workers))
+	var group errgroup.Group
+	for i, w := range f.workers {
+		group.Go(func() error { return w.call(ctx, "Status", f.markerPort, &each[i]) })
+	}
+	var sum Status
+	if err := group.Wait(); err != nil {
+		return sum, err
+	}
+	for _, s := range each {
+		sum.add(s)
+	}
+	return sum, nil
+}
+
+// awaitAllAgents waits until no agent is left, and prints when half, 99 % and all of them were done.
+func (f *fleet) awaitAllAgents(ctx context.Context, began time.Time, what, goal string, left func(Status) int) error {
 	ctx, cancel := context.WithTimeout(ctx, waitTimeout)
 	defer cancel()
-	began := time.Now()
-	left := slices.Clone(f.agents)
 	steps := []struct {
 		left int
 		name string
-	}{{len(left) / 2, "half"}, {len(left) / 100, "99 %"}, {0, "all"}}
+	}{{f.agents / 2, "half"}, {f.agents / 100, "99 %"}, {0, "all"}}
 	var times []string
 	for {
-		left = slices.DeleteFunc(left, done)
-		for len(steps) > 0 && len(left) <= steps[0].left {
-			times, steps = append(times, fmt.Sprintf("%.2f s (%s)", time.Since(began).Seconds(), steps[0].name)), steps[1:]
-		}
-		if len(left) == 0 {
-			fmt.Fprintf(f.Out, "  %s after %s\n", what, strings.Join(times, ", "))
-			return nil
-		}
-		if !backoff.Sleep(ctx, 10*time.Millisecond) {
-			return fmt.Errorf("%s: still waiting for %d agents: %w", what, len(left), ctx.Err())
-		}
-	}
-}
-
-// changeAndAwaitAgents changes the service that all agents watch, and waits until all know the change.
-func (f *fleet) changeAndAwaitAgents(ctx context.Context) error {
-	began := time.Now()
-	index, err := f.changeAnnouncedService(ctx)
-	for err != nil { // there may be no leader
-		if !backoff.Sleep(ctx, 50*time.Millisecond) {
+		s, err := f.status(ctx)
+		if err != nil {
 			return err
 		}
-		index, err = f.changeAnnouncedService(ctx)
+		for len(steps) > 0 && left(s) <= steps[0].left {
+			times, steps = append(times, fmt.Sprintf("%.1f s (%s)", time.Since(began).Seconds(), steps[0].name)), steps[1:]
+		}
+		if len(steps) == 0 {
+			fmt.Fprintf(f.Out, "  %s after %s%s\n", what, strings.Join(times, ", "), goal)
+			return nil
+		}
+		if !backoff.Sleep(ctx, 100*time.Millisecond) {
+			return fmt.Errorf("%s: still waiting for %d agents: %w", what, left(s), ctx.Err())
+		}
 	}
-	fmt.Fprintf(f.Out, "  write succeeded after %.2f s\n", time.Since(began).Seconds())
-	return f.awaitAllAgents(ctx, "agents received the change", func(a *agent) bool { return a.announcedIndex.Load() >= index })
 }
 
-// changeAnnouncedService changes the service that all agents watch, and returns the index of the change.
-func (f *fleet) changeAnnouncedService(ctx context.Context) (uint64, error) {
-	f.changed++
-	body := fmt.Sprintf(`{"Node":"external","Address":"10.0.0.1","Service":{"Service":%q,"Port":%d}}`, announcedService, 1024+f.changed%60000)
-	if _, err := f.procs[1].Send(ctx, f.http, http.MethodPut, "/v1/catalog/register", body); err != nil {
-		return 0, err
+// changeAndAwaitAgents changes all watched services, and waits until every cache entry of every agent shows that.
+func (f *fleet) changeAndAwaitAgents(ctx context.Context, began time.Time) error {
+	if err := f.procs[1].AwaitWritable(ctx, f.http); err != nil {
+		return err
 	}
-	var rows []struct{ Service struct{ ModifyIndex uint64 } }
-	if err := f.getJSON(ctx, f.procs[1], "/v1/health/service/"+announcedService, &rows); err != nil {
-		return 0, err
+	first := time.Since(began)
+	if err := f.changeMarkers(ctx, f.agents); err != nil {
+		return err
 	}
-	if len(rows) != 1 {
-		return 0, fmt.Errorf("service %s has %d instances", announcedService, len(rows))
-	}
-	return rows[0].Service.ModifyIndex, nil
+	fmt.Fprintf(f.Out, "  first write after %.1f s, all services changed after %.1f s\n", first.Seconds(), time.Since(began).Seconds())
+	return f.awaitAllAgents(ctx, began, "agents have current data", " (goal: 60 s)", func(s Status) int { return s.Outdated })
 }
 
-func (f *fleet) catalogNode(m *member, datacenter string) local.Node {
-	return local.Node{ID: m.tags["id"], Name: m.name, Address: m.ip.String(), Datacenter: datacenter,
-		TaggedAddresses: map[string]string{"lan": m.ip.String(), "wan": m.ip.String()}}
+// changeMarkers changes the marker of each service in a cluster of n agents. Each has a node of its own, so that a write
+// changes only one service.
+func (f *fleet) changeMarkers(ctx context.Context, n int) error {
+	f.markerPort++
+	names := []string{sharedService}
+	for i := range (n + instances - 1) / instances {
+		names = append(names, serviceName(i, n))
+	}
+	return f.registerAll(ctx, len(names), func(i int) string {
+		const format = `{"Node":"marker-%s","Address":"10.0.0.1","Service":{"Service":%q,"Port":%d}}`
+		return fmt.Sprintf(format, names[i], names[i], f.markerPort)
+	})
+}
+
+// registerAll sends n registrations to the catalog, and repeats those that fail.
+func (f *fleet) registerAll(ctx context.Context, n int, body func(i int) string) error {
+	var group errgroup.Group
+	group.SetLimit(32)
+	for i := range n {
+		group.Go(func() error {
+			for {
+				_, err := f.procs[1].Send(ctx, f.http, http.MethodPut, "/v1/catalog/register", body(i))
+				if err == nil || !backoff.Sleep(ctx, 50*time.Millisecond) {
+					return err
+				}
+			}
+		})
+	}
+	return group.Wait()
+}
+
+// workerUsage returns the CPU time and memory of all workers. They are known on Linux only.
+func (f *fleet) workerUsage() (sum agentproc.Usage) {
+	for _, w := range f.workers {
+		u, _ := agentproc.ReadThreadUsage(w.cmd.Process.Pid)
+		sum.CPU, sum.RSS = sum.CPU+u.CPU, sum.RSS+u.RSS
+	}
+	return sum
 }
 
 // measurePhase runs a phase and prints what it cost.
-func (f *fleet) measurePhase(name string, do func() error) error {
+func (f *fleet) measurePhase(ctx context.Context, name string, do func() error) error {
 	fmt.Fprintf(f.Out, "%s\n", name)
-	began := time.Now()
-	before := f.cumulativeLoad()
+	before, err := f.cumulativeLoad(ctx)
+	if err != nil {
+		return err
+	}
+	began, workersBefore := time.Now(), f.workerUsage()
 	procs := slices.Clone(f.procs)
 	cpu := make([]time.Duration, len(procs))
 	for i, p := range procs {
@@ -391,9 +497,16 @@ func (f *fleet) measurePhase(name string, do func() error) error {
 	if f.Processes {
 		return nil
 	}
-	f.printLoad("measured", f.cumulativeLoad().sub(before).dividedBy(servers*took))
+	u := f.workerUsage()
+	used := (u.CPU - workersBefore.CPU).Seconds()
+	fmt.Fprintf(f.Out, "  agents in %d processes: %.1f s CPU (%.1f%% of a core), %d MiB\n", len(f.workers), used, 100*used/took, u.RSS>>20)
+	after, err := f.cumulativeLoad(ctx)
+	if err != nil {
+		return err
+	}
+	f.printLoad("measured", after.sub(before).dividedBy(servers*took))
 	if name == atRest {
-		f.printLoad("calculated", expectedLoad(len(f.agents), f.Watches+2))
+		f.printLoad("calculated", expectedLoad(f.agents, f.Watches+2))
 	}
 	return nil
 }
@@ -406,16 +519,18 @@ func (f *fleet) printLoad(how string, l serverLoad) {
 }
 
 // cumulativeLoad returns what all servers have sent to the agents and received from them so far.
-func (f *fleet) cumulativeLoad() serverLoad {
-	if f.net == nil {
-		return serverLoad{}
-	}
-	of := func(n *atomic.Int64) float64 { return float64(n.Load()) }
+func (f *fleet) cumulativeLoad(ctx context.Context) (serverLoad, error) {
+	s, err := f.status(ctx)
 	return serverLoad{
-		packets: of(&f.net.packets.messages), packetBytes: of(&f.net.packets.bytes), pushPullBytes: of(&f.net.streams.bytes),
-		connections: of(&f.sent.dials), sync: of(&f.sent.sync), coordinates: of(&f.sent.coordinates), watches: of(&f.sent.watches),
-		requestBytes: of(&f.sent.bytes),
-	}
+		packets:       float64(s.Packets),
+		packetBytes:   float64(s.PacketBytes),
+		pushPullBytes: float64(s.PushPullBytes),
+		connections:   float64(s.Dials),
+		sync:          float64(s.Sync),
+		coordinates:   float64(s.Coordinates),
+		watches:       float64(s.Watches),
+		requestBytes:  float64(s.RequestBytes),
+	}, err
 }
 
 // sub returns the difference between l and o.
@@ -431,14 +546,4 @@ func (l serverLoad) dividedBy(n float64) serverLoad {
 		l.packets / n, l.packetBytes / n, l.pushPullBytes / n, l.connections / n,
 		l.sync / n, l.coordinates / n, l.watches / n, l.requestBytes / n,
 	}
-}
-
-// runPushPulls does n push/pull syncs with the first server.
-func (f *fleet) runPushPulls(ctx context.Context, n int) error {
-	for i := range n {
-		if err := f.members[i%len(f.members)].pushPull(ctx, f.gossip[0]); err != nil {
-			return err
-		}
-	}
-	return nil
 }
