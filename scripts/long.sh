@@ -22,6 +22,7 @@ fleet       go run ./internal/test/bench/cmd fleet               # load on three
 reconnect   go run ./internal/test/bench/cmd reconnect           # time until 5,000 agents have current data after all servers are killed and restarted (requires 10 GiB of memory)
 churn       go run ./internal/test/bench/cmd churn               # delay and server load while 2,000 agents watch a service of 2,000 instances with 20 changes per second
 catalog     go run ./internal/test/bench/cmd catalog -rounds 1    # large lists, watches, memory and restart with 100,000 and 200,000 service instances (requires Linux; compare with PEERS=consul=PATH)
+deltas      ./scripts/deltas.sh                                # cost of a change to a watched service by the size of the service and the catalog; generates a chart in docs/explanation/scalability.md
 growth      ./scripts/growth.sh                                # scaling to 1,000,000 keys and 10,000 services; generates the charts in docs/explanation/scalability.md
 calm        go run ./internal/test/bench/cmd calm -calm 1h        # leader elections during one hour at full load
 states      go test ./internal/state -count=1 -run TestRandomStates -v -states=1000   # save and restore randomly generated states

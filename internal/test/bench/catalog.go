@@ -74,7 +74,8 @@ func benchCatalog(ctx context.Context, c Config) (all []Measurement, err error) 
 	return all, nil
 }
 
-func (r *catalogRun) run(ctx context.Context, nodes int) error {
+// startAgents starts the server and the client agent. Unless it fails, the caller must close r.agents.
+func (r *catalogRun) startAgents(ctx context.Context) error {
 	dir, err := r.makeTempDir("catalog")
 	if err != nil {
 		return err
@@ -84,8 +85,15 @@ func (r *catalogRun) run(ctx context.Context, nodes int) error {
 	if r.agents, err = r.startAgentsAt(ctx, dir, alloc.Loopback(2), 1, settings); err != nil {
 		return err
 	}
-	defer r.agents.close()
 	r.agents.http.Transport = &http.Transport{DisableCompression: true, MaxIdleConnsPerHost: catalogWriters}
+	return nil
+}
+
+func (r *catalogRun) run(ctx context.Context, nodes int) error {
+	if err := r.startAgents(ctx); err != nil {
+		return err
+	}
+	defer r.agents.close()
 	for _, step := range []func() error{
 		func() error { return r.fill(ctx, nodes) },
 		func() error { return r.measureIdle(ctx) },

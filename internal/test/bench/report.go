@@ -14,7 +14,7 @@ import (
 type Measurement struct {
 	Scenario string        `json:"scenario"`
 	Case     string        `json:"case"`
-	Size     int           `json:"size,omitempty"` // keys or services in the state, in the scenario "growth"
+	Size     int           `json:"size,omitempty"` // keys, services or instances, in the scenarios "growth" and "deltas"
 	Clients  int           `json:"clients,omitempty"`
 	Rate     float64       `json:"ops_per_second,omitempty"`
 	Ops      int           `json:"ops,omitempty"`

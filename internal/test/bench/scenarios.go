@@ -24,7 +24,7 @@ type Config struct {
 	Keys              int           // number of keys in the restart and memory scenarios
 	Watchers          int           // number of concurrent blocking queries
 	Services          int           // number in the scenario "register"; "services" has five times as many
-	Instances         []int         // catalog sizes in the scenario "catalog"
+	Instances         []int         // catalog sizes in the scenarios "catalog" and "deltas"
 	StabilityDuration time.Duration // duration of the scenario that counts elections
 	StateBytes        int64         // total size of the values in the scenario "snapshots"
 	Profiles          string        // directory for profiles of the agents; empty for none
@@ -77,6 +77,7 @@ func Scenarios() []Scenario {
 		{"calm", "leader elections under full load (see -calm)", Ctl, true, benchLeaderStability},
 		{"growth", "reads, writes, lists, snapshots, restarts and memory as the state grows to ten times -keys and -services", Ctl, true, benchGrowth},
 		{"catalog", "CPU time of large lists, traffic to a watching agent, memory and restart with a large catalog (see -instances)", Consul, true, benchCatalog},
+		{"deltas", "CPU time and bytes per change to a watched service, by the size of the service and of the catalog", Consul, true, benchDeltas},
 		{"snapshots", "saving and restoring a large snapshot: time, memory and concurrent write rate (see -state)", Ctl, true, benchSnapshots},
 	}
 }
