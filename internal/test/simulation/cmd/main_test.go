@@ -37,8 +37,8 @@ func TestFindsInjectedFaults(t *testing.T) {
 		{failpoint.LooseAbandon, 11, meetings},
 		{failpoint.InheritedDeadline, 1, ""},
 		{failpoint.SeparateUnlock, 1, ""},
-		{failpoint.PromotedReplica, 1, "add replica"},
-		{failpoint.StaleReplicaRead, 1, "add replica"},
+		{failpoint.PromotedReplica, 2, "add replica"},
+		{failpoint.StaleReplicaRead, 2, "add replica"},
 	} {
 		t.Run(f.fault, func(t *testing.T) {
 			o := o
