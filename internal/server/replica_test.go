@@ -132,8 +132,12 @@ func TestTagDoesNotExposeVoterToRemoval(t *testing.T) {
 
 func TestReplicaGivesNoBootstrapPromise(t *testing.T) {
 	t.Parallel()
-	b := newNetwork("a", "b").addServer("b", 0)
-	b.readReplica = true
+	b := &bootstrapper{
+		id:          "b",
+		readReplica: true,
+		raftRunning: func() bool { return true },
+		hasState:    func() bool { return false },
+	}
 	if resp := b.handleProposal(&bootstrapRequest{Proposer: "a", Servers: []string{"a", "b"}}); resp.Promised {
 		t.Errorf("got %+v, want no promise", resp)
 	}
