@@ -31,6 +31,7 @@ func TestReadReplicas(t *testing.T) {
 		"the leader becomes one and back":     (*replicaCluster).convertLeader,
 		"the last voter becomes one":          (*replicaCluster).convertLastVoter,
 		"dead server cleanup":                 (*replicaCluster).failReplicaAndVoter,
+		"serves a client agent":               (*replicaCluster).serveClientAgent,
 		"restore and recovery":                (*replicaCluster).restoreAndRecover,
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -112,6 +113,32 @@ func (c *replicaCluster) failReplicaAndVoter() {
 	c.awaitVotes(0, "vvvnn")
 	c.expect(3, http.MethodPut, "/v1/agent/leave", "", "")
 	c.awaitVotes(0, "vvv-n")
+}
+
+// serveClientAgent watches a service through a client agent that can connect only to the replica.
+func (c *replicaCluster) serveClientAgent() {
+	c.add(1, false)
+	c.add(0, true)
+	c.awaitVotes(0, "vn")
+	client := &schedule.Server{
+		Slot:     2,
+		Name:     "client",
+		Addr:     hostAddr(2),
+		Join:     []netip.Addr{hostAddr(1)},
+		Settings: map[string]any{"server": false},
+	}
+	c.do(func() error {
+		toVoter := []schedule.Link{{From: client.Addr, To: hostAddr(0)}}
+		return errors.Join(c.net.DegradeLinks(toVoter, func(l *schedule.Condition) { l.Refused = true }), c.Start(client))
+	})
+	backoff.Sleep(c.ctx, 30*time.Second)
+	for port := range 3 {
+		instance := fmt.Sprintf(`{"Node": "external", "Address": "192.0.2.1", "Service": {"Service": "web", "Port": 8%d}}`, port)
+		c.expect(0, http.MethodPut, "/v1/catalog/register", instance, "true")
+		c.expect(2, http.MethodGet, "/v1/health/service/web", "", fmt.Sprintf(`"Port":8%d`, port))
+		backoff.Sleep(c.ctx, time.Second)
+		c.expect(2, http.MethodGet, "/v1/health/service/web?cached", "", fmt.Sprintf(`"Port":8%d`, port))
+	}
 }
 
 // restoreAndRecover restores a snapshot through a replica, loses the only voter, and recovers from the replica's log.
