@@ -34,7 +34,7 @@ const (
 	// Returning memory takes two collections, whose cost grows with the live heap. So the next return waits for one check
 	// per delayBytes of it, which limits that cost to about 1 % of a CPU. Otherwise a server with a large catalog would
 	// collect its whole heap twice after every short burst of requests.
-	// The first smallHeapBytes cause no delay.
+	// The first smallHeapBytes cause no delay, and there is none once the heap has grown by midPercent.
 	delayBytes     = 2 << 20
 	smallHeapBytes = 64 << 20
 	// busyBytes is the allocation between two checks above which the agent is not idle. The exit of enough goroutines
@@ -89,7 +89,8 @@ func (t *memoryTuner) observeHeap(h heapStats) (percent int, release bool) {
 	if h.cycles != t.cycles || h.objects > t.objects+busyBytes || manyExited {
 		t.quiet = 0
 	}
-	if t.delay = max(0, t.delay-1); manyExited {
+	garbage := h.objects - min(h.live, h.objects)
+	if t.delay = max(0, t.delay-1); manyExited || garbage+h.free > h.live*midPercent/100 {
 		t.delay = 0
 	}
 	if t.delay > 0 && t.quiet == quietTicks {
@@ -105,7 +106,6 @@ func (t *memoryTuner) observeHeap(h heapStats) (percent int, release bool) {
 	}
 	t.cycles, t.objects, t.lastGoroutines, t.markTime = h.cycles, h.objects, h.goroutines, h.markTime
 	t.maxGoroutines = max(t.maxGoroutines, h.goroutines)
-	garbage := h.objects - min(h.live, h.objects)
 	exitedBytes := (t.maxGoroutines - h.goroutines) * goroutineBytes
 	release = t.quiet == quietTicks && garbage+h.free+h.unused+exitedBytes > idleBytes
 	if release {

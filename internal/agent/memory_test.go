@@ -83,7 +83,7 @@ func TestLargeHeapIsNotCollectedAfterEveryBurst(t *testing.T) {
 	releases, last := 0, 0
 	for tick := range ticks {
 		if tick%4 == 0 && tick < ticks/2 {
-			h.objects += 2 * busyBytes
+			h.objects += 2 * busyBytes // 300 MiB in all
 		}
 		if _, release := m.observeHeap(h); release {
 			releases, last, h.objects = releases+1, tick, h.live
@@ -92,6 +92,17 @@ func TestLargeHeapIsNotCollectedAfterEveryBurst(t *testing.T) {
 	if releases > 6 || last < ticks/2 {
 		t.Errorf("5 minutes with a burst every 2 s: memory was returned %d times, last at check %d; want at most 6, last after check %d",
 			releases, last, ticks/2)
+	}
+	for burst := range 2 {
+		h.objects += 200 << 20
+		for range quietTicks {
+			m.observeHeap(h)
+		}
+		if _, release := m.observeHeap(h); !release {
+			t.Errorf("large burst %d: memory was not returned after %d idle checks", burst, quietTicks)
+		}
+		h.objects = h.live
+		m.observeHeap(h)
 	}
 }
 
