@@ -373,9 +373,10 @@ func (a *catalogAPI) serveChecks(ctx context.Context, r *httpapi.Request, l list
 			}
 		}
 		var encoder rowEncoder
+		var row healthCheck // one for all checks, which halves the memory that the first request allocates
 		list.text = func(c *catalog.Check) (string, error) {
-			if row := newHealthCheck(c); sel.filter.Match(row) {
-				return encoder.encode(row)
+			if row = toHealthCheck(c); sel.filter.Match(&row) {
+				return encoder.encode(&row)
 			}
 			return noMatch, nil
 		}

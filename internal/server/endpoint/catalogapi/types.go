@@ -139,7 +139,12 @@ type healthCheck struct {
 }
 
 func newHealthCheck(c *catalog.Check) *healthCheck {
-	row := &healthCheck{
+	row := toHealthCheck(c)
+	return &row
+}
+
+func toHealthCheck(c *catalog.Check) healthCheck {
+	row := healthCheck{
 		Check:       toAPICheck(c),
 		ExposedPort: c.ExposedPort,
 		Definition:  c.Definition,
