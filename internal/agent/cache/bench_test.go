@@ -5,6 +5,8 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"testing"
+
+	"github.com/ctl-sh/ctl/internal/state/catalog"
 )
 
 // discardWriter is a ResponseWriter without a connection.
@@ -59,5 +61,25 @@ func BenchmarkLoad(b *testing.B) {
 		if s, err := p.store.Service(b.Context(), "", "web", Options{Wait: true, Fresh: true}); err != nil || len(s.Instances) != 100 {
 			b.Fatal(s, err)
 		}
+	}
+}
+
+// BenchmarkConvertForDNS converts a service of 2,000 instances, with and without the result for its previous version.
+func BenchmarkConvertForDNS(b *testing.B) {
+	rows := make([]catalog.Health, 2000)
+	for i := range rows {
+		rows[i].Node = &catalog.Node{
+			Node:            fmt.Sprint("n", i),
+			Address:         "10.0.0.1",
+			TaggedAddresses: catalog.Labels{"lan": "10.0.0.1", "wan": "10.0.0.1"},
+		}
+		rows[i].Service = &catalog.Service{ID: "web", Service: "web", Tags: []string{"v1", "http"}}
+	}
+	for name, old := range map[string]*Service{"first": nil, "again": newService(rows, nil)} {
+		b.Run(name, func(b *testing.B) {
+			for b.Loop() {
+				newService(rows, old)
+			}
+		})
 	}
 }

@@ -25,8 +25,9 @@ type content struct {
 	// virtualIP is set for kindVirtualIP.
 	virtualIP netip.Addr
 
-	once    sync.Once
-	service *Service // found, in the form that DNS uses
+	once sync.Once
+	// service is found, in the form that DNS uses. Until once has run, it is that of an earlier version, or nil.
+	service atomic.Pointer[Service]
 }
 
 // dnsService returns the instances in the form that DNS uses, or nil if there are none.
@@ -34,8 +35,8 @@ func (c *content) dnsService() *Service {
 	if c == nil || !c.exists {
 		return nil
 	}
-	c.once.Do(func() { c.service = newService(c.found.Rows()) })
-	return c.service
+	c.once.Do(func() { c.service.Store(newService(c.found.Rows(), c.service.Load())) })
+	return c.service.Load()
 }
 
 // version is an entry's content between two changes. It is immutable.
@@ -72,6 +73,9 @@ type entry struct {
 
 // publishVersion makes v the current version and wakes all waiting reads.
 func (e *entry) publishVersion(v *version) {
+	if old := e.current.Load(); old != nil && old.content != nil && v.content != nil && v.exists {
+		v.service.CompareAndSwap(nil, old.service.Load())
+	}
 	v.next = make(chan struct{})
 	e.mu.Lock()
 	defer e.mu.Unlock()

@@ -80,7 +80,10 @@ func (i *Instance) NamedPort(name string) *catalog.NamedPort {
 }
 
 // Service contains all instances of a service in one datacenter, healthy or not. It is immutable.
-type Service struct{ Instances []Instance }
+type Service struct {
+	Instances []Instance
+	rows      []catalog.Health // from which Instances were converted
+}
 
 func newNode(n *catalog.Node) *Node {
 	out := &Node{Name: n.Node, Datacenter: n.Datacenter, Address: parseAddress(n.Address, 0), Tagged: make(map[string]Address, len(n.TaggedAddresses))}
@@ -94,12 +97,23 @@ func newNode(n *catalog.Node) *Node {
 	return out
 }
 
-// newService converts the instances. Instances on the same node share its Node.
-func newService(rows []catalog.Health) *Service {
-	nodes := make(map[string]*Node, len(rows))
-	out := &Service{Instances: make([]Instance, 0, len(rows))}
+// newService converts the instances. It copies those whose rows have not changed from old, which may be nil.
+func newService(rows []catalog.Health, old *Service) *Service {
+	var oldIndex map[*catalog.Service]int
+	if old != nil {
+		oldIndex = make(map[*catalog.Service]int, len(old.rows))
+		for i := range old.rows {
+			oldIndex[old.rows[i].Service] = i
+		}
+	}
+	nodes := map[string]*Node{}
+	out := &Service{Instances: make([]Instance, 0, len(rows)), rows: rows}
 	for i := range rows {
 		row := &rows[i]
+		if j, ok := oldIndex[row.Service]; ok && old.rows[j].Node == row.Node && slices.Equal(old.rows[j].Checks, row.Checks) {
+			out.Instances = append(out.Instances, old.Instances[j])
+			continue
+		}
 		node := nodes[row.Node.Node]
 		if node == nil {
 			node = newNode(row.Node)

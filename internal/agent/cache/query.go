@@ -154,7 +154,7 @@ func (s *Store) executePreparedQuery(ctx context.Context, k key, from netip.Addr
 	if err != nil {
 		return nil, 0, failure.Newf(failure.Internal, "decode result of prepared query %q: %w", k.name, err)
 	}
-	out := &QueryResult{Name: resp.Service, Datacenter: resp.Datacenter, Service: newService(found.Rows()), TTL: -1}
+	out := &QueryResult{Name: resp.Service, Datacenter: resp.Datacenter, Service: newService(found.Rows(), nil), TTL: -1}
 	if resp.PeerName != "" {
 		out.Datacenter = resp.PeerName + PeerSuffix
 	}

@@ -391,7 +391,7 @@ func TestInstances(t *testing.T) {
 			{Node: node, ID: "w1", Service: "web", Address: Address{Text: "web.example"}, Tagged: map[string]Address{"wan": ip("1.2.3.5", 81)}, Port: 80, Tags: []string{"blue"}, Health: Warning, Weight: 2},
 			{Node: node, ID: "w2", Service: "web", Address: ip("10.0.0.2", 0), Port: 8, Tagged: map[string]Address{}, Health: Critical},
 		}}
-		if d := cmp.Diff(got, want, cmp.Comparer(func(a, b netip.Addr) bool { return a == b })); d != "" {
+		if d := cmp.Diff(got.Instances, want.Instances, cmp.Comparer(func(a, b netip.Addr) bool { return a == b })); d != "" {
 			t.Errorf("got - want +:\n%s", d)
 		}
 	})
@@ -406,6 +406,29 @@ func TestNode(t *testing.T) {
 		}
 		if n, err := s.Node(t.Context(), "", "n2", Options{Wait: true}); err != nil || n != nil {
 			t.Errorf("n2 is %v, %v", n, err)
+		}
+	})
+}
+
+func TestOnlyChangedInstancesAreConverted(t *testing.T) {
+	runWithStore(t, nil, func(t *testing.T, a *fakeAPI, s *Store) {
+		update := func(index uint64, addresses ...string) {
+			a.setBody(webPath, webInstancesJSON(addresses...), index)
+			time.Sleep(time.Second)
+		}
+		lookup := func(want ...string) *Service {
+			got, err := s.Service(t.Context(), "", "web", Options{Wait: true})
+			if err != nil || !slices.Equal(addressesOf(got), want) {
+				t.Fatalf("got %v, %v; want %v", addressesOf(got), err, want)
+			}
+			return got
+		}
+		update(10, "10.0.0.1", "10.0.0.2")
+		before := lookup("10.0.0.1", "10.0.0.2")
+		update(11, "10.0.0.1", "10.0.0.3") // no lookup converts this version
+		update(12, "10.0.0.1", "10.0.0.4", "10.0.0.5")
+		if after := lookup("10.0.0.1", "10.0.0.4", "10.0.0.5"); after.Instances[0].Node != before.Instances[0].Node {
+			t.Error("an unchanged instance was converted again")
 		}
 	})
 }
