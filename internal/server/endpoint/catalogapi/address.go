@@ -24,6 +24,9 @@ func (a *catalogAPI) handleGetAddressOwner(ctx context.Context, r *httpapi.Reque
 	if err != nil {
 		return nil, failure.New(failure.BadRequest, "Invalid value for ?ip: must be an IPv4 or IPv6 address")
 	}
+	if _, permissive := auth.(authz.Lenient); !permissive { // the header must not depend on the address
+		r.Visible(auth.AllowPrefix(authz.Node, "", authz.Read) && auth.AllowPrefix(authz.Service, "", authz.Read))
+	}
 	var owner api.AddressOwner
 	_, err = a.Reader.Read(ctx, r.Options, func(_ store.WatchSet, tx *store.Txn) (_ query.Result, err error) {
 		owner, err = findAddressOwner(tx, auth, ip)

@@ -6,6 +6,8 @@ import (
 	"testing"
 
 	"github.com/google/go-cmp/cmp"
+
+	"github.com/ctl-sh/ctl/internal/api"
 )
 
 func TestAddressOwner(t *testing.T) {
@@ -37,6 +39,9 @@ func TestAddressOwner(t *testing.T) {
 		w, none := doRequest(newMux(t, a), http.MethodGet, path+c.ip, ""), doRequest(newMux(t, a), http.MethodGet, path+"10.9.9.9", "")
 		if w.Code != http.StatusOK || w.Body.String() != c.want {
 			t.Errorf("%s: got %d %s, want %s", c.name, w.Code, w.Body, c.want)
+		}
+		if filtered := w.Header().Get(api.FilteredHeader) == "true"; filtered != (c.token != nil) {
+			t.Errorf("%s: filtered = %v, want %v", c.name, filtered, !filtered)
 		}
 		if d := cmp.Diff(none.Header(), w.Header()); d != "" && c.want == "{}" {
 			t.Errorf("%s: the headers differ from those for an unused address:\n%s", c.name, d)
