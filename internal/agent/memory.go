@@ -34,7 +34,9 @@ const (
 	// Returning memory takes two collections, whose cost grows with the live heap. So the next return waits for one check
 	// per delayBytes of it, which limits that cost to about 1 % of a CPU. Otherwise a server with a large catalog would
 	// collect its whole heap twice after every short burst of requests.
-	// The first smallHeapBytes cause no delay, and there is none once the heap has grown by midPercent.
+	// The first smallHeapBytes cause no delay. Once the heap has grown by midPercent, the delay ends after burstTicks idle
+	// checks, which a pause between two requests rarely reaches.
+	burstTicks     = 10
 	delayBytes     = 2 << 20
 	smallHeapBytes = 64 << 20
 	// busyBytes is the allocation between two checks above which the agent is not idle. The exit of enough goroutines
@@ -90,8 +92,11 @@ func (t *memoryTuner) observeHeap(h heapStats) (percent int, release bool) {
 		t.quiet = 0
 	}
 	garbage := h.objects - min(h.live, h.objects)
-	if t.delay = max(0, t.delay-1); manyExited || garbage+h.free > h.live*midPercent/100 {
+	switch t.delay = max(0, t.delay-1); {
+	case manyExited:
 		t.delay = 0
+	case t.delay > 0 && t.quiet == 0 && garbage+h.free > h.live*midPercent/100:
+		t.delay = burstTicks
 	}
 	if t.delay > 0 && t.quiet == quietTicks {
 		t.quiet-- // it stays due

@@ -95,11 +95,11 @@ func TestLargeHeapIsNotCollectedAfterEveryBurst(t *testing.T) {
 	}
 	for burst := range 2 {
 		h.objects += 200 << 20
-		for range quietTicks {
-			m.observeHeap(h)
-		}
-		if _, release := m.observeHeap(h); !release {
-			t.Errorf("large burst %d: memory was not returned after %d idle checks", burst, quietTicks)
+		for idle := range burstTicks + 1 {
+			// The first burst comes long after the last return, and the second one right after it.
+			if _, got := m.observeHeap(h); got != (idle == []int{quietTicks, burstTicks}[burst]) {
+				t.Errorf("large burst %d: returns memory after %d idle checks = %v, want %v", burst, idle, got, !got)
+			}
 		}
 		h.objects = h.live
 		m.observeHeap(h)
