@@ -35,7 +35,7 @@
 //   - A blocking query was parked and wakes up. The entry point runs all stages again, from a checkpoint: in the loop
 //     of [Mux.Do], or for a client's connection in parkedRequest.resumeAndRespond (park.go). If the connection cannot
 //     be parked, the loop of [Mux.ServeHTTP] runs the query again, and it waits in its handler.
-//   - There is no leader or no server: the loop in dispatch.
+//   - There is no leader or no server: the loop in dispatch, which waits in Config.Await.
 //   - The ACLs changed while a read was waiting: the loop in runHandler.
 //   - A forwarded response needs a memory reservation first: the loop in forwardRequest.
 //
