@@ -56,7 +56,9 @@ func (d *description) toMember() gossip.Member {
 // requestDescription requests the description of the server at addr. old is what the roster knows about the address.
 func (r *Roster) requestDescription(ctx context.Context, addr string, old confirmation) (*description, error) {
 	pool := r.cfg.Pool
-	if !old.responds {
+	// In a large cluster, a new connection from every client agent would add to the load of a server that is only slow.
+	keepsConnection := r.cfg.Peers == nil && old.server.Addr != "" && rpc.RedialDelay(r.cfg.Gossip.Size()) > 0
+	if !old.responds && !keepsConnection {
 		// The shared pool would keep reconnecting to every address that anybody has ever proposed.
 		pool = pool.WithIdentity(r.helloIdentity())
 		defer func() { _ = pool.Close() }() // no call is pending

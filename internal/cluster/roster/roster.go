@@ -290,7 +290,7 @@ func (r *Roster) recordProbe(result probeResult) (changed bool) {
 		t.disputed, changed = false, true
 	}
 	t.nextProbe = now.Add(min(max(minRetryDelay, failing/4), max(clientInterval, r.probeInterval())))
-	if r.cfg.Peers == nil { // the next probe opens a connection, as do those of all other client agents
+	if r.cfg.Peers == nil { // all other client agents retry too
 		t.nextProbe = t.nextProbe.Add(rpc.RedialDelay(r.cfg.Gossip.Size()))
 	}
 	alive := slices.ContainsFunc(t.hints, func(h gossip.Server) bool { return isAliveOrLeaving(h.Status) })
