@@ -9,6 +9,7 @@ import (
 	"net/rpc"
 	"os"
 	"os/exec"
+	"runtime/debug"
 	"sync/atomic"
 	"time"
 
@@ -29,6 +30,7 @@ func ExitIfWorker() {
 	if os.Getenv(workerEnv) == "" {
 		return
 	}
+	debug.SetGCPercent(200) // each GC cycle scans the stacks of all agents
 	n, err := openNetwork()
 	server := rpc.NewServer()
 	if err == nil {
