@@ -83,8 +83,8 @@ type MuxConfig struct {
 	// MaxSilent bounds the connections that have not sent anything yet; zero means 512.
 	// Further ones are closed at once, unless they come from one of Servers.
 	MaxSilent int
-	// HandshakeRate bounds the handshakes per second; zero means handshakesPerCPU for each CPU. Further connections wait,
-	// and count against MaxSilent meanwhile.
+	// HandshakeRate bounds the handshakes per second; zero means handshakesPerCPU for each CPU. A busy process starts
+	// fewer. Further connections wait for up to half of HandshakeTimeout, and count against MaxSilent meanwhile.
 	HandshakeRate rate.Limit
 	// Servers returns the addresses (host:port) of the servers of this datacenter. Their hosts have a further MaxSilent
 	// connections and are exempt from HandshakeRate, so that Raft can connect while thousands of agents do. It must not
@@ -133,7 +133,7 @@ type Mux struct {
 	cfg         MuxConfig
 	log         *slog.Logger
 	limiter     *connlimit.Limiter
-	handshakes  *rate.Limiter
+	handshakes  *Admission
 	silentSlots chan struct{} // has an element for each connection whose protocol is not known yet
 	serverSlots chan struct{} // the same for connections from servers that do not fit into silentSlots
 	raft        *connQueue
@@ -155,7 +155,7 @@ func NewMux(cfg MuxConfig) (*Mux, error) {
 		cfg:         cfg,
 		log:         cfg.Logger,
 		limiter:     connlimit.New(cfg.MaxConnsPerClient),
-		handshakes:  rate.NewLimiter(cfg.HandshakeRate, handshakeBurst),
+		handshakes:  NewAdmission(cfg.HandshakeRate, handshakeBurst),
 		silentSlots: make(chan struct{}, cfg.MaxSilent),
 		serverSlots: make(chan struct{}, cfg.MaxSilent),
 		raft:        newConnQueue(cfg.Advertise),
@@ -315,10 +315,8 @@ func (m *Mux) handshakeAndRoute(ctx context.Context, c net.Conn) (*connQueue, ne
 	if err != nil {
 		return nil, nil, err
 	}
-	if !m.handshakes.Allow() && !m.isFromServerHost(c) {
-		if err := m.handshakes.Wait(ctx); err != nil {
-			return nil, nil, err
-		}
+	if err := m.admitHandshake(ctx, c); err != nil {
+		return nil, nil, err
 	}
 	if first == firstByteTLS {
 		to, conn, err := m.handshakeTLSAndRoute(ctx, &unreadConn{Conn: c, first: first, unread: true})
@@ -336,6 +334,20 @@ func (m *Mux) handshakeAndRoute(ctx context.Context, c net.Conn) (*connQueue, ne
 		return nil, nil, err
 	}
 	return to, conn, c.SetDeadline(time.Time{})
+}
+
+// admitHandshake waits for c's turn, unless it comes from a server. It gives up while the dialer still has time for the
+// handshake, which would otherwise be wasted.
+func (m *Mux) admitHandshake(ctx context.Context, c net.Conn) error {
+	if m.isFromServerHost(c) {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, m.cfg.HandshakeTimeout/2)
+	defer cancel()
+	if err := m.handshakes.Wait(ctx); err != nil {
+		return fmt.Errorf("too many handshakes: %w", err)
+	}
+	return nil
 }
 
 var protocolNames = map[byte]string{firstByteRaft: "Raft", firstByteGRPC: "RPC", firstByteHello: "agent-to-agent"}

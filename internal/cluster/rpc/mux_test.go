@@ -211,11 +211,7 @@ func TestServersConnectBesideSilentConnections(t *testing.T) {
 func TestServersAreExemptFromTheHandshakeRate(t *testing.T) {
 	var server atomic.Value
 	server.Store("192.0.2.1:8300")
-	lookups := make(chan struct{}, 2)
-	m, _ := startMux(t, MuxConfig{HandshakeRate: 1e-4, Servers: func() []string {
-		defer func() { lookups <- struct{}{} }()
-		return []string{server.Load().(string)}
-	}})
+	m, _ := startMux(t, MuxConfig{HandshakeRate: 1e-4, Servers: func() []string { return []string{server.Load().(string)} }})
 	addr := m.cfg.Listener.Addr().String()
 	connect := func() net.Conn {
 		c := mustDial(t, addr)
@@ -233,8 +229,7 @@ func TestServersAreExemptFromTheHandshakeRate(t *testing.T) {
 	for range handshakeBurst {
 		wantAccepted(connect())
 	}
-	connect()
-	<-lookups // it is waiting for its turn
+	wantClosedByPeer(t, connect())
 	server.Store(addr)
 	wantAccepted(connect())
 }

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/ctl-sh/ctl/internal/util/backoff"
+	"github.com/ctl-sh/ctl/internal/util/netutil"
 )
 
 const (
@@ -19,6 +20,10 @@ const (
 	// Delays below minRedialDelay are left to gRPC's backoff. maxRedialDelay bounds the mean.
 	minRedialDelay = 250 * time.Millisecond
 	maxRedialDelay = 10 * time.Second
+	// The delay doubles up to maxRedialDoublings times while a server is too busy to keep its connections. Otherwise the
+	// redials alone could keep it busy. A connection that outlasts its delay by redialResetAfter resets the delay.
+	maxRedialDoublings = 2
+	redialResetAfter   = 10 * time.Second
 )
 
 var errRedialDelayed = errors.New("the last connection was closed; waiting to reconnect")
@@ -42,6 +47,7 @@ type redialLimiter struct {
 	mu        sync.Mutex // held during an attempt; gRPC makes one at a time
 	notBefore time.Time
 	lastErr   error
+	doublings int
 }
 
 // dialUnlessDelayed is a Dialer. If the last dial was too recent, it waits and repeats the last error, so that the next
@@ -60,7 +66,12 @@ func (l *redialLimiter) dialUnlessDelayed(ctx context.Context, addr string) (net
 		return nil, l.lastErr
 	}
 	conn, err := l.dial(ctx, addr)
-	l.notBefore, l.lastErr = now.Add(RedialDelay(l.members())), err
+	if netutil.IsConnRefused(err) || now.Sub(l.notBefore) > redialResetAfter {
+		l.doublings = 0 // the server is down rather than busy, or the last connection was a good one
+	} else {
+		l.doublings = min(l.doublings+1, maxRedialDoublings)
+	}
+	l.notBefore, l.lastErr = time.Now().Add(RedialDelay(l.members())<<l.doublings), err
 	return conn, err
 }
 

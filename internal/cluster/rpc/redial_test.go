@@ -11,17 +11,20 @@ import (
 	"time"
 )
 
-// TestRedialsDependOnClusterSize counts the dials to a server that is down for a minute.
+// TestRedialsDependOnClusterSize counts the dials to a server that is down or busy for a minute.
 func TestRedialsDependOnClusterSize(t *testing.T) {
 	for _, c := range []struct {
 		members  int
 		priority bool
+		err      error
 		min, max int64
 	}{
-		{5, false, 45, 95},
-		{5000, false, 7, 25},
-		{5000, true, 45, 95},
-		{1 << 30, false, 4, 13},
+		{5, false, syscall.ECONNREFUSED, 45, 95},
+		{5, false, syscall.ECONNRESET, 45, 95},
+		{5000, false, syscall.ECONNREFUSED, 7, 25},
+		{5000, false, syscall.ECONNRESET, 3, 8},
+		{5000, true, syscall.ECONNRESET, 45, 95},
+		{1 << 30, false, syscall.ECONNREFUSED, 4, 13},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			var dials atomic.Int64
@@ -29,7 +32,7 @@ func TestRedialsDependOnClusterSize(t *testing.T) {
 				Members: func() int { return c.members },
 				Dial: func(context.Context, string) (net.Conn, error) {
 					dials.Add(1)
-					return nil, syscall.ECONNREFUSED
+					return nil, c.err
 				},
 			})
 			if c.priority {
@@ -41,10 +44,10 @@ func TestRedialsDependOnClusterSize(t *testing.T) {
 				t.Error("a server that is down became ready")
 			}
 			if got := dials.Load(); got < c.min || got > c.max {
-				t.Errorf("%d members, priority %t: %d dials, want %d to %d", c.members, c.priority, got, c.min, c.max)
+				t.Errorf("%d members, priority %t, %v: %d dials, want %d to %d", c.members, c.priority, c.err, got, c.min, c.max)
 			}
 			_, err := Call(t.Context(), p, "192.0.2.1:8300", echo, &testMessage{})
-			if err == nil || !strings.Contains(err.Error(), syscall.ECONNREFUSED.Error()) {
+			if err == nil || !strings.Contains(err.Error(), c.err.Error()) {
 				t.Errorf("%d members: call failed with %v, want the error of the last dial", c.members, err)
 			}
 		})

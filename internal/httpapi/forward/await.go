@@ -19,8 +19,9 @@ import (
 var awaitMethod = rpc.Method[awaitRequest, awaitResponse]{Name: "server.await", Callers: rpc.Agents}
 
 const (
-	// A server lets releaseRate agents per second retry their background requests, after the first releaseBurst. With
-	// more, the reloads after an outage compete with Raft and session renewals; with fewer, caches stay stale for longer.
+	// A server lets up to releaseRate agents per second retry their background requests, after the first releaseBurst.
+	// With more, the reloads after an outage compete with Raft and session renewals; with fewer, caches stay stale for
+	// longer.
 	releaseRate  = 1000
 	releaseBurst = 200
 	// preferenceGrace is how long the current server may take after another one is ready. Without it, all agents would

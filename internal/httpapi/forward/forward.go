@@ -16,8 +16,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"golang.org/x/time/rate"
-
 	"github.com/ctl-sh/ctl/internal/cluster/gossip"
 	"github.com/ctl-sh/ctl/internal/cluster/routing"
 	"github.com/ctl-sh/ctl/internal/cluster/rpc"
@@ -100,8 +98,8 @@ type Forwarder struct {
 	liveness callGroup[probeKey, *httpapi.WireResponse]
 
 	waits       callGroup[awaitRequest, struct{}]
-	releases    *rate.Limiter // for other agents' background requests
-	legacyUntil atomic.Int64  // time since start; see legacyInterval
+	releases    *rpc.Admission // for other agents' background requests
+	legacyUntil atomic.Int64   // time since start; see legacyInterval
 
 	// Replaced in tests.
 	send        func(ctx context.Context, pool *rpc.Pool, addr string, req *httpapi.WireRequest) (*httpapi.WireResponse, error)
@@ -120,7 +118,7 @@ func New(cfg Config) *Forwarder {
 	f := &Forwarder{
 		cfg:             cfg,
 		start:           time.Now(),
-		releases:        rate.NewLimiter(releaseRate, releaseBurst),
+		releases:        rpc.NewAdmission(releaseRate, releaseBurst),
 		send:            Send,
 		isConnected:     (*rpc.Pool).Ready,
 		callAwait:       callAwait,
