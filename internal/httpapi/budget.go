@@ -7,7 +7,6 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
-	"weak"
 
 	"github.com/ctl-sh/ctl/internal/util/cpulimit"
 	"github.com/ctl-sh/ctl/internal/util/failure"
@@ -23,12 +22,8 @@ import (
 type responseBudget struct {
 	buffers sync.Pool // for large bodies; small ones use another pool, so that their buffers stay small
 
-	mu    sync.Mutex
-	limit int64
-	// spare is the last huge buffer that was returned. The pool would keep one for each CPU, and so allocate a new one
-	// for most responses to a single watcher. keepSpare is never read: it delays the GC as for pooled buffers.
-	spare          weak.Pointer[bytes.Buffer]
-	keepSpare      sync.Pool
+	mu             sync.Mutex
+	limit          int64
 	bytes          int64
 	bodies         map[any]*largeBody
 	oversized      *largeBody // the body above the limit; nil if there is none
@@ -51,23 +46,15 @@ const (
 	// maxStall.
 	minReadRate = 256 << 10
 	// stallCheckInterval is the interval between two checks for stalled clients.
-	stallCheckInterval = 50 * time.Millisecond
-	// hugeBufferBytes is the size from which only one buffer is kept for reuse.
-	hugeBufferBytes = 8 << 20
+	stallCheckInterval   = 50 * time.Millisecond
+	maxPooledLargeBuffer = 64 << 20
 )
 
 // getBuffer returns an empty buffer with a capacity of at least size bytes, and not much more.
 func (u *responseBudget) getBuffer(size int) *bytes.Buffer {
-	var b *bytes.Buffer
-	if size < hugeBufferBytes {
-		b, _ = u.buffers.Get().(*bytes.Buffer)
-	} else {
-		u.mu.Lock()
-		b, u.spare = u.spare.Value(), weak.Pointer[bytes.Buffer]{}
-		u.mu.Unlock()
-	}
+	b, _ := u.buffers.Get().(*bytes.Buffer)
 	if b != nil && b.Cap() > 2*size {
-		u.putBuffer(b)
+		u.buffers.Put(b)
 		b = nil
 	}
 	if b == nil || b.Cap() < size { // growing it would double its capacity
@@ -80,18 +67,9 @@ func (u *responseBudget) getBuffer(size int) *bytes.Buffer {
 
 // putBuffer returns b to the pool.
 func (u *responseBudget) putBuffer(b *bytes.Buffer) {
-	u.mu.Lock()
-	defer u.mu.Unlock()
-	u.putBufferLocked(b)
-}
-
-func (u *responseBudget) putBufferLocked(b *bytes.Buffer) {
-	if b.Cap() < hugeBufferBytes {
+	if b.Cap() <= maxPooledLargeBuffer {
 		u.buffers.Put(b)
-		return
 	}
-	u.spare = weak.Make(b)
-	u.keepSpare.Put(b)
 }
 
 func newResponseBudget(limit int64) *responseBudget {
@@ -302,7 +280,7 @@ func (b *largeBody) release() {
 	if b.ready == nil {
 		largeBodyPool.Put(b)
 	} else if b.buffer != nil {
-		u.putBufferLocked(b.buffer)
+		u.putBuffer(b.buffer)
 	}
 	select {
 	case u.freed <- struct{}{}:
