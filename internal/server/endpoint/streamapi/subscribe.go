@@ -15,11 +15,9 @@ const (
 	MaxDigests = 1 << 16
 	// updateBytes is the approximate size above which an Update is split. A slow agent ties up that much memory.
 	updateBytes = 32 << 10
-	// recheckInterval is how soon an idle subscription notices that its token's permissions have changed.
-	recheckInterval = 2 * time.Second
 )
 
-// Subscriptions serves a server's lists to agents. All fields are required.
+// Subscriptions serves a server's lists to agents. All exported fields are required.
 type Subscriptions struct {
 	Hub    *stream.Hub
 	Reader *query.Engine
@@ -27,6 +25,8 @@ type Subscriptions struct {
 	OpenList func(context.Context, endpoint.ListQuery) (stream.List, func(guard any) bool, error)
 	// Permissions returns a comparable value that changes with a token's permissions, or an error for an unknown token.
 	Permissions func(ctx context.Context, token string, fresh bool) (any, error)
+
+	grants grantWatches
 }
 
 // Serve sends the current state of a list in this datacenter, and then its changes. send may block, and must not modify
@@ -67,27 +67,35 @@ func (s *Subscriptions) Serve(ctx context.Context, req *SubscribeRequest, send f
 	}
 	sub := s.Hub.Subscribe(list, req.Digests, canSee)
 	defer sub.Close()
+	if req.Wait <= 0 {
+		watch.Wait = 0
+	}
+	return s.sendChanges(ctx, sub, watch, grant{req.Token, permissions}, send)
+}
 
+// sendChanges sends the first delta of sub, and then further ones until the subscription must end.
+func (s *Subscriptions) sendChanges(
+	ctx context.Context, sub *stream.Subscriber, watch query.Watch, g grant, send func(*Update) error,
+) error {
 	expired := time.NewTimer(watch.Wait)
 	defer expired.Stop()
-	recheck := time.NewTicker(recheckInterval)
-	defer recheck.Stop()
-	var changed <-chan struct{}
-	sentKnownLeader := true
-	for hasChanges := true; ; {
-		var delta *stream.Delta
-		if hasChanges {
-			if delta, changed, err = sub.Next(); err != nil {
-				return err
-			}
+	revoked, release := s.watchGrant(g)
+	defer release()
+	var leaderUnknown <-chan time.Time // fires while the agent reports that there is no leader
+	for {
+		delta, changed, err := sub.Next()
+		if err != nil {
+			return err
 		}
 		// After Next, so that a change is never sent under permissions that were revoked before it.
-		if now, err := s.Permissions(ctx, req.Token, false); err != nil || now != permissions {
+		if current, err := s.isCurrent(ctx, g); !current {
 			return err
 		}
 		knownLeader, lastContact := s.Reader.Contact()
+		if delta == nil && leaderUnknown != nil && knownLeader {
+			return nil
+		}
 		if delta != nil {
-			sentKnownLeader = knownLeader
 			err := sendInParts(send, Update{
 				Edits:       delta.Edits,
 				Index:       delta.Index,
@@ -96,18 +104,20 @@ func (s *Subscriptions) Serve(ctx context.Context, req *SubscribeRequest, send f
 				KnownLeader: knownLeader,
 				LastContact: lastContact,
 			})
-			if err != nil || req.Wait <= 0 {
+			if err != nil {
 				return err
 			}
 		}
-		if knownLeader && !sentKnownLeader {
-			return nil // the agent still reports that there is no leader
+		if knownLeader {
+			leaderUnknown = nil
+		} else if delta != nil || leaderUnknown != nil {
+			leaderUnknown = time.After(recheckInterval)
 		}
 		select {
 		case <-changed:
-			hasChanges = true
-		case <-recheck.C:
-			hasChanges = false // changes are batched
+		case <-leaderUnknown:
+		case <-revoked:
+			return nil
 		case <-expired.C:
 			return nil
 		case <-watch.LeaderLost:
