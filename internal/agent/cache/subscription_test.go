@@ -217,8 +217,11 @@ func TestSubscribedEntriesEqualTheServer(t *testing.T) {
 						admin.Do(t.Context(), &httpapi.WireRequest{Method: "PUT", Path: "/v1/catalog/" + what, Body: []byte(body)})
 					}
 					synctest.Wait()
-					for _, path := range []string{"service/web?", "connect/web?", "connect/db?", "ingress/web?", "service/web?peer=p&"} {
-						target := "/v1/health/" + path + "index=1&wait=1ms"
+					for _, path := range []string{
+						"health/service/web?", "health/connect/web?", "health/connect/db?", "health/ingress/web?",
+						"health/service/web?peer=p&", "catalog/service/web?",
+					} {
+						target := "/v1/" + path + "index=1&wait=1ms"
 						got, want := p.get(target, "X-Consul-Token", "t"), doGet(t.Context(), p.server, target, "X-Consul-Token", "t")
 						headers := []string{"X-Consul-Results-Filtered-By-ACLs"}
 						if want.Body.String() != "[]" { // otherwise the index may be that of the last deletion of any service

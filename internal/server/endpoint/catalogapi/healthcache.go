@@ -43,7 +43,7 @@ type HealthResult struct {
 	health encodedRows
 	// useWAN encodes the rows with their WAN addresses. Filters still apply to the original addresses.
 	useWAN bool
-	flat   encodedRows // the same instances without checks; encoded on first use
+	flat   encodedRows // the same instances without checks; until first use, only those known from an older result
 	bytes  int         // size of health
 
 	mu     sync.Mutex // guards flat, and the cached responses of health and flat
@@ -88,9 +88,18 @@ func (f *HealthResult) encodeRows(old *HealthResult) error {
 		}
 	}
 	f.health.json = make([][]byte, len(f.rows))
+	oldFlat := old.knownFlatRows()
+	if oldFlat != nil {
+		f.flat.json = make([][]byte, len(f.rows))
+	}
 	for i := range f.rows {
 		row := &f.rows[i]
-		if at, ok := oldIndex[row.Service]; ok && old.rows[at].Node == row.Node && slices.Equal(old.rows[at].Checks, row.Checks) {
+		at, sameInstance := oldIndex[row.Service]
+		sameInstance = sameInstance && old.rows[at].Node == row.Node
+		if sameInstance && oldFlat != nil {
+			f.flat.json[i] = oldFlat[at]
+		}
+		if sameInstance && slices.Equal(old.rows[at].Checks, row.Checks) {
 			f.health.json[i] = old.health.json[at]
 		} else {
 			encoded, err := json.Marshal(newInstanceHealth(f.withWANAddressesIfEnabled(row)))
@@ -104,7 +113,17 @@ func (f *HealthResult) encodeRows(old *HealthResult) error {
 	return nil
 }
 
-// encodeRowsWithoutChecks encodes the rows without checks, once.
+// knownFlatRows returns the encodings without checks that f has so far, by row, or nil if it has none. f may be nil.
+func (f *HealthResult) knownFlatRows() [][]byte {
+	if f == nil {
+		return nil
+	}
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return f.flat.json
+}
+
+// encodeRowsWithoutChecks encodes the rows without checks that are not known yet.
 func (f *HealthResult) encodeRowsWithoutChecks() error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -112,7 +131,11 @@ func (f *HealthResult) encodeRowsWithoutChecks() error {
 		return nil
 	}
 	flat := make([][]byte, len(f.rows))
+	copy(flat, f.flat.json)
 	for i := range f.rows {
+		if flat[i] != nil {
+			continue
+		}
 		encoded, err := json.Marshal(newFlatInstanceRow(f.withWANAddressesIfEnabled(&f.rows[i]).Instance))
 		if err != nil {
 			return err

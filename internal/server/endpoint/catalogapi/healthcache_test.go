@@ -1,7 +1,9 @@
 package catalogapi
 
 import (
+	"errors"
 	"fmt"
+	"strings"
 	"testing"
 
 	"github.com/ctl-sh/ctl/internal/api"
@@ -61,5 +63,25 @@ func TestOnlyChangedRowsAreReencoded(t *testing.T) {
 	}
 	if missing := get(nil); len(missing.rows) != 0 || len(b.entries) != 0 || b.bytes != 0 {
 		t.Errorf("%d targets of %d bytes are kept of what is gone", len(b.entries), b.bytes)
+	}
+}
+
+func TestRowsWithoutChecksAreEncodedOnlyIfChanged(t *testing.T) {
+	node := &catalog.Node{Node: "n1"}
+	instance := func(id string) catalog.Health {
+		return catalog.Health{Instance: catalog.Instance{Node: node, Service: &catalog.Service{ID: id}}}
+	}
+	old := &HealthResult{rows: []catalog.Health{instance("a"), instance("b")}}
+	next := &HealthResult{rows: []catalog.Health{instance("new"), old.rows[1]}}
+	next.rows[1].Checks = []*catalog.Check{{CheckID: "added"}}
+	err := errors.Join(old.encodeRows(nil), old.encodeRowsWithoutChecks(), next.encodeRows(old), next.encodeRowsWithoutChecks())
+	if err != nil {
+		t.Fatal(err)
+	}
+	if got := string(next.flat.json[0]); !strings.Contains(got, `"ServiceID":"new"`) {
+		t.Errorf("new row = %s, want the instance \"new\"", got)
+	}
+	if &next.flat.json[1][0] != &old.flat.json[1][0] {
+		t.Error("an instance whose checks changed was encoded again")
 	}
 }

@@ -144,7 +144,14 @@ func (f *HealthResult) Apply(edits []stream.Edit) (*HealthResult, error) {
 		return f, nil
 	}
 	next := &HealthResult{rows: make([]catalog.Health, 0, count), health: encodedRows{json: make([][]byte, 0, count)}}
+	flat := f.knownFlatRows()
+	if flat != nil {
+		next.flat.json = make([][]byte, count)
+	}
 	keep := func(from, to int) {
+		if flat != nil {
+			copy(next.flat.json[len(next.rows):], flat[from:to])
+		}
 		next.rows = append(next.rows, f.rows[from:to]...)
 		next.health.json = append(next.health.json, f.health.json[from:to]...)
 	}
