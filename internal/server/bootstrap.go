@@ -113,6 +113,7 @@ func (b *bootstrapper) selectFoundingServers(servers []gossip.Server) (founders 
 	if id := b.identity.Get(); id.Cluster != "" && !id.Founding {
 		return nil, fmt.Sprintf("this server joined cluster %s and is waiting for the leader to replicate the log", identity.ShortClusterID(id.Cluster))
 	}
+	tooFew := "not enough servers yet"
 	for _, s := range servers {
 		expect := s.Expect
 		if s.Bootstrap {
@@ -122,7 +123,9 @@ func (b *bootstrapper) selectFoundingServers(servers []gossip.Server) (founders 
 		case s.Datacenter != b.dc || s.Status != gossip.StatusAlive:
 		case s.ClusterID != "" && s.RaftID != b.id:
 			return nil, fmt.Sprintf("server %s belongs to cluster %s, whose leader will add this server", s.Name, identity.ShortClusterID(s.ClusterID))
-		case s.NonVoter || expect == 0:
+		case s.NonVoter:
+			tooFew += fmt.Sprintf("; %s is a read replica and does not count toward bootstrap_expect", s.Name)
+		case expect == 0:
 			// It does not participate in bootstrapping: the leader adds it later.
 		case expect == b.expect:
 			founders = append(founders, s)
@@ -134,7 +137,7 @@ func (b *bootstrapper) selectFoundingServers(servers []gossip.Server) (founders 
 	}
 	slices.SortFunc(founders, func(x, y gossip.Server) int { return cmp.Compare(x.RaftID, y.RaftID) })
 	if len(founders) < b.expect {
-		return founders, "not enough servers yet"
+		return founders, tooFew
 	}
 	return founders, ""
 }

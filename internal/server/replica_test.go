@@ -143,6 +143,19 @@ func TestReplicaGivesNoBootstrapPromise(t *testing.T) {
 	}
 }
 
+func TestBootstrapWaitNamesReplica(t *testing.T) {
+	t.Parallel()
+	var servers []gossip.Server
+	for _, id := range []string{"a", "b", "c"} {
+		servers = append(servers, gossip.Server{RaftID: id, Name: id, Datacenter: "dc1", Expect: 3, Status: gossip.StatusAlive})
+	}
+	servers[2].NonVoter = true
+	const want = "not enough servers yet; c is a read replica and does not count toward bootstrap_expect"
+	if _, got := newNetwork().addServer("a", 3).selectFoundingServers(servers); got != want {
+		t.Errorf("got the reason %q, want %q", got, want)
+	}
+}
+
 func TestReplicasDoNotOutvoteState(t *testing.T) {
 	t.Parallel()
 	peers := []consensus.Server{{ID: "a", Voter: true}, {ID: "b", Voter: true}, {ID: "c", Voter: true}, {ID: "1"}, {ID: "2"}, {ID: "3"}}
