@@ -55,7 +55,7 @@ var comments = map[string]string{
 	"Autopilot.CleanupDeadServers":            "Automatically remove a failed server when a healthy server replaces it.",
 	"Autopilot.LastContactThreshold":          "Maximum time a server can go without contact with the leader before it is considered unhealthy.",
 	"Autopilot.MaxTrailingLogs":               "Maximum number of log entries a server can lag behind the leader before it is considered unhealthy.",
-	"Autopilot.MinQuorum":                     "Minimum number of voters. Autopilot does not remove a failed server if the number of voters would drop below this minimum.",
+	"Autopilot.MinQuorum":                     "Minimum number of voters. Autopilot does not remove a failed server or demote a read replica if the number of voters would drop below this minimum.",
 	"Autopilot.ServerStabilizationTime":       "How long a new server must be healthy before it becomes a voter.",
 	"CAConfig.CSRMaxConcurrent":               "Maximum number of certificates to sign concurrently. 0 means no limit.",
 	"CAConfig.CSRMaxPerSecond":                "Maximum number of certificates to sign per second. 0 means no limit.",

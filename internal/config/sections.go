@@ -314,8 +314,8 @@ type Autopilot struct {
 	LastContactThreshold time.Duration `key:"last_contact_threshold" default:"200ms"`
 	// Maximum number of log entries a server can lag behind the leader before it is considered unhealthy.
 	MaxTrailingLogs int `key:"max_trailing_logs" default:"250"`
-	// Minimum number of voters. Autopilot does not remove a failed server if the number of voters would drop below this
-	// minimum.
+	// Minimum number of voters. Autopilot does not remove a failed server or demote a read replica if the number of
+	// voters would drop below this minimum.
 	MinQuorum int `key:"min_quorum" default:"0"`
 	// How long a new server must be healthy before it becomes a voter.
 	ServerStabilizationTime time.Duration `key:"server_stabilization_time" default:"10s"`

@@ -71,7 +71,7 @@ func (v promotionPolicy) FilterFailedServerRemovals(_ *raftautopilot.Config, _ *
 
 // CalculatePromotionsAndDemotions implements raftautopilot.Promoter.
 func (v promotionPolicy) CalculatePromotionsAndDemotions(c *raftautopilot.Config, s *raftautopilot.State) raftautopilot.RaftChanges {
-	changes := nextDemotionStep(s) // autopilot takes it only in a pass without promotions
+	changes := nextDemotionStep(s, c.MinQuorum) // autopilot takes it only in a pass without promotions
 	changes.Promotions = slices.DeleteFunc(v.Promoter.CalculatePromotionsAndDemotions(c, s).Promotions,
 		func(id raft.ServerID) bool { return isReplicaState(s.Servers[id]) })
 	if len(changes.Promotions) > 0 || len(s.Voters)%2 != 0 {
@@ -120,6 +120,7 @@ type guardedRaft struct {
 	*raft.Raft
 	probe          func(id raft.ServerID) (responds, readReplica bool) // see [Server.probeServer]
 	isActiveMember func(id raft.ServerID) bool                         // see [Server.respondsAndHasNotLeft]
+	minQuorum      func() uint
 }
 
 // AddVoter implements raftautopilot.Raft.
@@ -163,7 +164,7 @@ func (p guardedRaft) RemoveServer(id raft.ServerID, _ uint64, timeout time.Durat
 }
 
 // DemoteVoter implements raftautopilot.Raft. It demotes only a server that confirms right now that it is a read
-// replica, and only if enough of the remaining voters respond.
+// replica, and only if min_quorum voters remain and enough of them respond.
 func (p guardedRaft) DemoteVoter(id raft.ServerID, _ uint64, timeout time.Duration) raft.IndexFuture {
 	if _, readReplica := p.probe(id); !readReplica {
 		return rejectedFuture{fmt.Errorf("cannot demote voter %s: it has not confirmed that it is a read replica", id)}
@@ -171,6 +172,15 @@ func (p guardedRaft) DemoteVoter(id raft.ServerID, _ uint64, timeout time.Durati
 	config := p.GetConfiguration()
 	if err := p.checkQuorumWithout(config, id); err != nil {
 		return rejectedFuture{fmt.Errorf("cannot demote voter %s yet: %w", id, err)}
+	}
+	var remain uint
+	for _, s := range config.Configuration().Servers {
+		if s.Suffrage == raft.Voter && s.ID != id {
+			remain++
+		}
+	}
+	if minQuorum := p.minQuorum(); remain < minQuorum { // autopilot's state may predate the last change
+		return rejectedFuture{fmt.Errorf("cannot demote voter %s: min_quorum is %d", id, minQuorum)}
 	}
 	return p.Raft.DemoteVoter(id, config.Index(), timeout)
 }

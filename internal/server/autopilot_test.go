@@ -59,7 +59,7 @@ func newSingleNodeLeader(t *testing.T) (*raft.Raft, raft.ServerAddress) {
 func TestDeadOrRemovedServerGetsNoVote(t *testing.T) {
 	t.Parallel()
 	r, address := newSingleNodeLeader(t)
-	dead := guardedRaft{r, probeAs(false, false), alwaysFalse}
+	dead := guardedRaft{r, probeAs(false, false), alwaysFalse, nil}
 	if err := r.AddNonvoter("b", "b:1", 0, time.Minute).Error(); err != nil {
 		t.Fatal(err)
 	}
@@ -72,7 +72,7 @@ func TestDeadOrRemovedServerGetsNoVote(t *testing.T) {
 	if err := r.RemoveServer("b", 0, time.Minute).Error(); err != nil {
 		t.Fatal(err)
 	}
-	p := guardedRaft{r, probeAs(true, false), alwaysFalse}
+	p := guardedRaft{r, probeAs(true, false), alwaysFalse, nil}
 	if err := p.AddVoter("removed", "removed:1", 0, time.Minute).Error(); err == nil {
 		t.Error("a server that was removed got a vote")
 	}
@@ -116,7 +116,7 @@ func TestReplacedServerInRaft(t *testing.T) {
 		},
 	}
 	s.pilot = sync.OnceValue(func() *raftautopilot.Autopilot {
-		return raftautopilot.New(guardedRaft{r, probeAs(true, false), alwaysFalse}, s)
+		return raftautopilot.New(guardedRaft{r, probeAs(true, false), alwaysFalse, nil}, s)
 	})
 	for _, c := range []struct {
 		name  string
@@ -272,7 +272,7 @@ func TestRemovalThatWouldLoseQuorumIsRejected(t *testing.T) {
 	if err := r.AddVoter("dead", "dead:1", 0, time.Minute).Error(); err != nil {
 		t.Fatal(err)
 	}
-	p := guardedRaft{r, func(id raft.ServerID) (bool, bool) { return id != "dead", false }, alwaysFalse}
+	p := guardedRaft{r, func(id raft.ServerID) (bool, bool) { return id != "dead", false }, alwaysFalse, nil}
 	if err := p.RemoveServer("a", 0, time.Minute).Error(); err == nil || !strings.Contains(err.Error(), "0 of the 1 remaining voters are responding") {
 		t.Errorf("the only living voter was removed: %v", err)
 	}
@@ -289,7 +289,7 @@ func TestActiveServerIsNotRemoved(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	p := guardedRaft{r, probeAs(true, false), func(id raft.ServerID) bool { return id == "stays" }}
+	p := guardedRaft{r, probeAs(true, false), func(id raft.ServerID) bool { return id == "stays" }, nil}
 	if err := p.RemoveServer("stays", 0, time.Minute).Error(); err == nil {
 		t.Error("a server that responds and has not left was removed")
 	}

@@ -57,11 +57,11 @@ func (promotionPolicy) GetNodeTypes(*raftautopilot.Config, *raftautopilot.State)
 func (promotionPolicy) IsPotentialVoter(t raftautopilot.NodeType) bool { return t != nodeReadReplica }
 
 // nextDemotionStep returns the next change toward a configuration in which no read replica votes: the demotion of one
-// healthy replica, if a majority of the remaining voters is healthy.
+// healthy replica, if at least minQuorum voters remain and a majority of them is healthy.
 //
 // A replica that leads demotes nobody, and transfers leadership to a regular voter instead. So if all voters are
 // replicas, they all keep their votes.
-func nextDemotionStep(s *raftautopilot.State) raftautopilot.RaftChanges {
+func nextDemotionStep(s *raftautopilot.State, minQuorum uint) raftautopilot.RaftChanges {
 	var replicas, regular []raft.ServerID // healthy voters
 	for _, id := range s.Voters {
 		switch server := s.Servers[id]; {
@@ -77,7 +77,7 @@ func nextDemotionStep(s *raftautopilot.State) raftautopilot.RaftChanges {
 		return raftautopilot.RaftChanges{}
 	case isReplicaState(s.Servers[s.Leader]):
 		return raftautopilot.RaftChanges{Leader: regular[0]}
-	case len(replicas)+len(regular)-1 > (len(s.Voters)-1)/2:
+	case uint(len(s.Voters)) > minQuorum && len(replicas)+len(regular)-1 > (len(s.Voters)-1)/2:
 		return raftautopilot.RaftChanges{Demotions: replicas[:1]}
 	default:
 		return raftautopilot.RaftChanges{}

@@ -62,6 +62,25 @@ func TestChangesWithReadReplicas(t *testing.T) {
 	}
 }
 
+func TestDemotionsRespectMinQuorum(t *testing.T) {
+	t.Parallel()
+	policy := promotionPolicy{Promoter: raftautopilot.DefaultPromoter()}
+	for servers, want := range map[string]string{ // promotions, demotions, new leader
+		"v vr":      "{[] [] }",
+		"v v vr":    "{[] [] }",
+		"v v vr nr": "{[] [] }",
+		"v v vr n":  "{[3] [] }",
+		"v v vr v":  "{[] [2] }",
+		"v v vr vr": "{[] [2] }",
+		"vr v v":    "{[] [] 1}",
+	} {
+		changes := policy.CalculatePromotionsAndDemotions(&raftautopilot.Config{MinQuorum: 3}, autopilotState(servers))
+		if got := fmt.Sprint(changes); got != want {
+			t.Errorf("%s with min_quorum 3: got %s, want %s", servers, got, want)
+		}
+	}
+}
+
 // TestChangesConverge applies the promoter's changes to random healthy clusters until there are none. Exactly the
 // regular servers must then vote, unless there are only replicas.
 func TestChangesConverge(t *testing.T) {
@@ -111,12 +130,15 @@ func TestReplicaChangesAreConfirmed(t *testing.T) {
 		}
 	}
 	with := func(responds, readReplica bool) guardedRaft {
-		return guardedRaft{r, probeAs(responds, readReplica), alwaysFalse}
+		return guardedRaft{r, probeAs(responds, readReplica), alwaysFalse, func() uint { return 1 }}
 	}
 	check("promote a replica", with(true, true).AddVoter("b", "b:1", 0, time.Minute), "it is a read replica")
 	check("demote a regular server", with(true, false).DemoteVoter("a", 0, time.Minute), "has not confirmed")
 	check("demote a silent server", with(false, false).DemoteVoter("a", 0, time.Minute), "has not confirmed")
 	check("demote the last voter", with(true, true).DemoteVoter("a", 0, time.Minute), "0 of the 0 remaining voters")
+	guard := with(true, true)
+	guard.minQuorum = func() uint { return 2 }
+	check("demote below min_quorum", guard.DemoteVoter("b", 0, time.Minute), "min_quorum is 2")
 }
 
 // TestTagDoesNotExposeVoterToRemoval covers a failed voter with a forged tag: min_quorum must still protect it.

@@ -263,7 +263,8 @@ func (s *Server) newAutopilotDelegate() *autopilotDelegate {
 		},
 	}
 	v.pilot = sync.OnceValue(func() *raftautopilot.Autopilot {
-		return raftautopilot.New(guardedRaft{s.node.Raft(), s.probeServer, s.respondsAndHasNotLeft}, v,
+		minQuorum := func() uint { return v.currentConfig().MinQuorum }
+		return raftautopilot.New(guardedRaft{s.node.Raft(), s.probeServer, s.respondsAndHasNotLeft, minQuorum}, v,
 			raftautopilot.WithLogger(logging.NewHCLogger(s.log)),
 			raftautopilot.WithReconcileInterval(autopilotPassInterval),
 			raftautopilot.WithPromoter(&spacedRemovals{
