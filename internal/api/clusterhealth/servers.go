@@ -26,6 +26,8 @@ type Servers struct {
 	Raft []*health.Server
 	// Leader is the leader; nil if there is none.
 	Leader *health.Server
+	// MinQuorum is autopilot's min_quorum; 0 if it is unset or cannot be read.
+	MinQuorum int `json:"-"`
 
 	// Set by ReadDurations; 0 means unknown.
 
@@ -75,6 +77,7 @@ func ReadServers(
 	if err != nil {
 		return nil, err
 	}
+	s.MinQuorum = settings.MinQuorum
 	for s.HasQuorum() && s.Leader == nil && time.Now().Before(deadline) && ctx.Err() == nil {
 		var address string
 		if _, err := agent.Get(ctx, "/v1/status/leader", staleRead, &address); err != nil {

@@ -105,7 +105,11 @@ func (c *clusterState) diagnoseNoLeader(evidence []string) finding {
 	if c.servers == nil || len(c.servers.Raft) == 0 {
 		servers, expect := 0, ""
 		for _, m := range c.localDCViews()[0].members {
-			if m.Tags["role"] == api.RoleServer && m.Status == statusAlive && !api.IsReadReplica(m.Tags) {
+			switch {
+			case m.Tags["role"] != api.RoleServer || m.Status != statusAlive:
+			case api.IsReadReplica(m.Tags):
+				f.Evidence = append(f.Evidence, m.Name+" is a read replica and does not count toward bootstrap_expect")
+			default:
 				servers++
 				expect = max(expect, m.Tags["expect"])
 			}

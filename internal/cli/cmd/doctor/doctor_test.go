@@ -161,11 +161,23 @@ func TestReadReplica(t *testing.T) {
 			"warning stale-peer/s4", "does not affect quorum", "toward quorum"},
 		{"still a voter", jsonArrayResponse(voters, replica(3, 1)), raftResponse(""), "warning server/s3", "still a voter", "failed"},
 		{"no substitute for a voter", jsonArrayResponse(voters, replica(3, 1)), twoVoters, "warning servers", "2 of 3", "not yet voting"},
+		{"a voter was converted", jsonArrayResponse(voters, replica(3, 1)), twoVoters, "warning servers", "read_replica is set: s3", "missing server"},
+		{"a voter is also missing", jsonArrayResponse(voters, replica(3, 1), serverMemberJSON(4, 3)), twoVoters,
+			"warning servers", "missing server", "remove read_replica"},
 	} {
 		r, _ := runDoctor(t, healthyResponses(responses{membersURL: c.members, raftURL: c.raft}))
 		text := fmt.Sprint(r.Findings)
 		if r.findingNames() != c.found || !strings.Contains(text, c.text) || strings.Contains(text, c.omitText) {
 			t.Errorf("%s: got %s, want %q with %q and without %q", c.name, text, c.found, c.text, c.omitText)
+		}
+	}
+	for want, overrides := range map[string]responses{
+		"min_quorum is 3, so the leader cannot demote": {"GET /v1/operator/autopilot/configuration?stale=": {Body: `{"MinQuorum":3}`}},
+		"s3 is a read replica and does not count":      {leaderURL: {Body: `""`}, raftURL + "?stale=": {Body: `{"Servers":[]}`}},
+	} {
+		overrides[membersURL] = jsonArrayResponse(voters, replica(3, 1))
+		if r, _ := runDoctor(t, healthyResponses(overrides)); !strings.Contains(fmt.Sprint(r.Findings), want) {
+			t.Errorf("got %v, want a finding with %q", r.Findings, want)
 		}
 	}
 }

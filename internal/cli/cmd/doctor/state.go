@@ -39,6 +39,14 @@ func checkTooFewServers(c *clusterState) []finding {
 	if len(s.Removed) > 0 {
 		f.Evidence = append(f.Evidence, "failed or left: "+health.FormatNames(s.DescribeMissing()))
 	}
+	if len(s.ReadReplicas) > 0 {
+		f.Evidence = append(f.Evidence, "not voting because read_replica is set: "+health.FormatNames(s.ReadReplicas))
+		if len(s.Removed) == 0 {
+			f.Fix = fmt.Sprintf("Add a server, or remove read_replica from a read replica and restart it. If you intend "+
+				"to run %s, run `ctl operator autopilot set-config -min-quorum %d`.",
+				cli.Pluralize(s.Voters, "voter", "voters"), s.Voters)
+		}
+	}
 	if joining := s.PendingVoters(); len(joining) > 0 {
 		f.Evidence = append(f.Evidence, "not yet voting: "+health.FormatNames(joining))
 		if len(joining) >= s.Wanted-s.Voters {
@@ -54,15 +62,22 @@ func checkVotingReplicas(c *clusterState) []finding {
 	if c.servers == nil {
 		return nil
 	}
+	evidence := []string{c.servers.String()}
+	fix := "The leader normally demotes it within seconds. If this persists, make sure that all servers are " +
+		"upgraded, that the other voters are healthy, and that at least one server does not set read_replica."
+	if s := c.servers; s.Voters <= s.MinQuorum {
+		evidence = append(evidence, fmt.Sprintf("min_quorum is %d, so the leader cannot demote a voter", s.MinQuorum))
+		fix = "Add a server to take over its vote, or remove read_replica and restart it. If you intend to run fewer " +
+			"voters, lower the minimum with `ctl operator autopilot set-config -min-quorum N`."
+	}
 	var list []finding
 	for _, s := range c.servers.Raft {
 		if m := c.memberForRaftPeer(s); s.Voter && isAlive(m) && api.IsReadReplica(m.Tags) {
 			list = append(list, finding{
 				Severity: warning, Check: "server", Subject: m.Name,
 				Summary:  fmt.Sprintf("Server %s is configured as a read replica but is still a voter.", m.Name),
-				Evidence: []string{c.servers.String()},
-				Fix: "The leader normally demotes it within seconds. If this persists, make sure that all servers are " +
-					"upgraded, that the other voters are healthy, and that at least one server does not set read_replica.",
+				Evidence: evidence,
+				Fix:      fix,
 			})
 		}
 	}
