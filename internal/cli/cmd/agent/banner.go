@@ -25,6 +25,9 @@ func printBanner(w io.Writer, rt *config.Runtime, b buildinfo.Info) {
 	line("Node name", "%s", rt.NodeName)
 	line("Datacenter", "%s", rt.Datacenter)
 	line("Server", "%v (Bootstrap: %v)", rt.Server, rt.Server && rt.Expect == 1)
+	if rt.ReadReplica {
+		line("Read Replica", "true")
+	}
 	var clients []string
 	for _, l := range slices.Concat(rt.HTTP, rt.HTTPS) {
 		clients = append(clients, l.Address)

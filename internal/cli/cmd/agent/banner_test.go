@@ -34,6 +34,24 @@ func TestBannerShowsWebUI(t *testing.T) {
 	}
 }
 
+func TestBannerShowsReadReplica(t *testing.T) {
+	cfg, _, err := config.Load(config.Input{Dev: true})
+	if err != nil {
+		t.Fatal(err)
+	}
+	rt, _, err := cfg.Resolve(config.LocalHost())
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, rt.ReadReplica = range []bool{false, true} {
+		var banner strings.Builder
+		printBanner(&banner, rt, buildinfo.Info{})
+		if got := strings.Contains(banner.String(), "Read Replica: true"); got != rt.ReadReplica {
+			t.Errorf("read_replica = %t: got the banner\n%s", rt.ReadReplica, &banner)
+		}
+	}
+}
+
 func TestFormatDevHint(t *testing.T) {
 	tests := []struct {
 		name string
