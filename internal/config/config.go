@@ -198,8 +198,8 @@ type Config struct {
 	// Maximum wait time for blocking queries.
 	MaxQueryTime time.Duration `key:"max_query_time" default:"600s" flag:"max-query-time"`
 	// Maximum staleness for catalog and health requests that do not specify a consistency mode. For example, with "5s",
-	// any server that has heard from the leader in the last 5 seconds can respond. If 0, these requests go to the
-	// leader.
+	// any server that has heard from the leader in the last 5 seconds can respond. If 0, these requests are
+	// linearizable.
 	DiscoveryMaxStale time.Duration `key:"discovery_max_stale" default:"0s"`
 	// Gossip protocol version: 2 or 3.
 	Protocol int `key:"protocol" default:"2" flag:"protocol" debug:"RPCProtocol"`

@@ -93,10 +93,11 @@ type AuditSink struct {
 
 // DNS configures DNS responses.
 type DNS struct {
-	// Allow any server to answer DNS queries. If disabled, every query goes to the leader, which is slower and fails
-	// when there is no leader.
+	// Answer DNS queries from the agent's cache. If disabled, every query is a linearizable read on a server, which is
+	// slower and fails when there is no leader.
 	AllowStale bool `key:"allow_stale" default:"true" reload:"yes" debug:"DNSAllowStale"`
-	// Maximum staleness of a DNS answer. If the agent's data is older than this, the query goes to the leader.
+	// How long the agent keeps answering DNS queries from a cache entry that it cannot update. After that, each query
+	// is a linearizable read on a server.
 	MaxStale time.Duration `key:"max_stale" default:"87600h" reload:"yes" debug:"DNSMaxStale"`
 	// TTL for node and address lookups, in whole seconds.
 	NodeTTL time.Duration `key:"node_ttl" default:"0s" reload:"yes" debug:"DNSNodeTTL"`
