@@ -80,6 +80,7 @@ var failingHowToCommands = map[string]int{
 // mentionedOnlyCommands maps commands that a page mentions only for cases outside this test to the reason.
 var mentionedOnlyCommands = map[string]string{
 	"ctl init":                     "TestIntegrationRunbooks runs it",
+	"ctl doctor":                   "package e2e/doctor runs it",
 	"ctl force-leave NAME":         "for a member that never returns; replace-a-server.md runs it",
 	"ctl operator raft list-peers": "for servers of two clusters",
 	"ctl keyring -list":            "Consul's form; the script cluster/keyring runs it",
