@@ -67,7 +67,9 @@ func (s *Store) parseRequest(ctx context.Context, r *httpapi.Request) (cacheRequ
 		}
 		q.cached = t.kind != kindIngress
 		peer := r.Query.Get("peer")
-		remoteVariant := q.dc != "" && (peer != "" || r.Has(httpapi.TranslateOutsideParam)) // no key can express these
+		// An entry has the addresses that this agent's setting selects, but a filter applies to the untranslated ones.
+		from := r.Query.Get(httpapi.TranslateOutsideParam)
+		remoteVariant := q.dc != "" && (peer != "" || from != s.cfg.TranslateOutside || from != "" && r.Has("filter"))
 		if name == "" || !hasOnlyKnownParams(r.Query) || remoteVariant {
 			break
 		}

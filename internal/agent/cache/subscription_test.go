@@ -175,6 +175,26 @@ func TestShortOutageDoesNotWakeWatchers(t *testing.T) {
 	})
 }
 
+func TestTranslatedAddressesArriveAsDeltas(t *testing.T) {
+	inOtherDatacenter := func(c *Config, mux *httpapi.Config) {
+		c.Datacenter, c.TranslateOutside, mux.TranslateOutside = "dc2", "dc2", "dc2"
+	}
+	runWithAgentPair(t, inOtherDatacenter, func(t *testing.T, p *agentPair) {
+		for i, path := range []string{onWeb + "?passing", "/v1/catalog/service/web?", onWeb + "?filter=Node.Address+%3D%3D+%2210.0.0.1%22"} {
+			p.get(path + "&dc=dc1&cached")
+			p.takeUpdateBytes()
+			p.registerAll(fmt.Sprintf(`{"Node":"n1","Address":"10.0.0.1","TaggedAddresses":{"wan":"192.0.2.%d"},"Service":{"Service":"web"}}`, i))
+			if p.takeUpdateBytes() == 0 {
+				t.Errorf("%s: the change did not arrive by subscription", path)
+			}
+			want := doGet(t.Context(), p.server, path+"&translate-outside=dc2").Body.String()
+			if p.expectResponse(path+"&dc=dc1&cached", "HIT", "0", want); !strings.Contains(want, fmt.Sprintf(`"Address":"192.0.2.%d"`, i)) {
+				t.Errorf("%s: got %s, want the WAN address", path, want)
+			}
+		}
+	})
+}
+
 // randomCatalogWrite returns a write on few names, which differ in case and are prefixes of each other.
 func randomCatalogWrite(r *rand.Rand) (what, body string) {
 	pick := func(list ...string) string { return list[r.IntN(len(list))] }
