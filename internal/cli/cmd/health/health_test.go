@@ -255,6 +255,16 @@ func TestReasonIsTruncatedOnlyOnTerminals(t *testing.T) {
 	}
 }
 
+func TestServiceNamesThatDifferInCaseCountOnce(t *testing.T) {
+	lists := clusterResponses("10.0.0.1:8300", members, passing, `{"web":[],"Web":[]}`)
+	lists["GET /v1/ctl/health"] = clitest.Response{Body: `{"Services":1,"Checks":1,"NotPassingServices":[{"Name":"Web","Instances":2,"Critical":1}]}`}
+	lists["GET /v1/ctl/visibility?stale="] = clitest.Response{Body: `{"NodesHidden":true}`}
+	got := clitest.Do(t, NewCommand, clitest.Run{Args: []string{"health"}, Agent: clitest.NewAgent(t, lists)})
+	if want := "Services   1: 1 critical\n"; !strings.Contains(got.Out, want) {
+		t.Errorf("got\n%s\nwant the line %q", got.Out, want)
+	}
+}
+
 // TestSummaryFromCounts checks that the output is the same whether the servers count or the command does, and that it
 // then reads no list of the whole catalog.
 func TestSummaryFromCounts(t *testing.T) {

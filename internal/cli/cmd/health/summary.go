@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"maps"
 	"net"
 	"slices"
 	"strings"
@@ -243,8 +244,12 @@ func (s *summary) countServices(client *consulapi.Client, q *consulapi.QueryOpti
 		return nil
 	}
 	names, _, err := client.Catalog().Services(q)
-	for name := range names {
-		s.addService(name, cmp.Or(states[strings.ToLower(name)], api.Passing))
+	seen := map[string]bool{}
+	for _, name := range slices.Sorted(maps.Keys(names)) {
+		if lower := strings.ToLower(name); !seen[lower] {
+			seen[lower] = true
+			s.addService(name, cmp.Or(states[lower], api.Passing))
+		}
 	}
 	return err
 }
