@@ -27,11 +27,13 @@ type List struct {
 	Item func(tx *store.Txn, key string) (*Item, error)
 }
 
-// After a change, a list waits for batchDelayPerSubscriber times its subscribers, but at most for maxBatchDelay, before
-// it reports the next ones. Longer delays make agents lag; shorter ones cost a message per change and subscriber.
+// A list batches its changes for up to batchDelayPerSubscriber times its other subscribers, but at most for
+// maxBatchDelay. Longer delays make agents lag; shorter ones cost a message per change and subscriber.
 const (
-	batchDelayPerSubscriber = 400 * time.Microsecond
+	batchDelayPerSubscriber = 600 * time.Microsecond
 	maxBatchDelay           = 400 * time.Millisecond
+	// refreshesPerBatch limits the versions of a list, each of which costs a copy of its pointers.
+	refreshesPerBatch = 16
 )
 
 // sharedList keeps the items of a List up to date while it has subscribers.
@@ -174,7 +176,7 @@ func (l *sharedList) run(ctx context.Context) {
 		if v := l.current.Load(); v != announced {
 			announced = v
 			l.changed.Set(struct{}{})
-			delay = min(time.Duration(l.subscribers.Load()-1)*batchDelayPerSubscriber, maxBatchDelay)
+			delay = l.batchDelay() / refreshesPerBatch
 		}
 		if delay > 0 && !backoff.Sleep(ctx, delay) || ws.WatchCtx(ctx) != nil {
 			return
@@ -185,6 +187,10 @@ func (l *sharedList) run(ctx context.Context) {
 			return
 		}
 	}
+}
+
+func (l *sharedList) batchDelay() time.Duration {
+	return min(time.Duration(max(l.subscribers.Load()-1, 0))*batchDelayPerSubscriber, maxBatchDelay)
 }
 
 // refresh brings the list up to the hub's state, and returns the channels that signal the next change.

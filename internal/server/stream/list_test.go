@@ -263,20 +263,6 @@ func TestChangeIsReadOnceForAllSubscribers(t *testing.T) {
 		if got := list.itemsRead.Load(); got != 1 {
 			t.Errorf("one change read %d items, want 1", got)
 		}
-
-		// With so many subscribers, changes are batched.
-		batches := 0
-		for i := range 100 {
-			w.set("a/050", fmt.Sprint(i))
-			time.Sleep(20 * time.Millisecond)
-			synctest.Wait()
-			if replicas[0].update(t) != nil {
-				batches++
-			}
-		}
-		if batches < 5 || batches > 6 {
-			t.Errorf("100 changes in 2 s came in %d batches, want one every 400 ms", batches)
-		}
 	})
 }
 

@@ -1,7 +1,9 @@
 package stream
 
 import (
+	"math/rand/v2"
 	"slices"
+	"time"
 
 	"github.com/ctl-sh/ctl/internal/state/store"
 )
@@ -40,6 +42,14 @@ func (s *Subscriber) Close() { s.list.hub.releaseList(s.list) }
 
 // Stopped returns a channel that is closed when the hub stops.
 func (s *Subscriber) Stopped() <-chan struct{} { return s.list.hub.done }
+
+// BatchDelay returns how long to wait after a Delta before requesting the next one. It is random, so that the
+// subscribers of a list that keeps changing do not all need the CPU at the same time.
+func (s *Subscriber) BatchDelay() time.Duration {
+	limit := s.list.batchDelay()
+	limit -= limit / refreshesPerBatch
+	return limit - rand.N(limit/2+1)
+}
 
 // Next returns the changes since the last call, or nil if there are none, and a channel that is closed when there may
 // be more. The first call always returns a Delta. Next does not block. It fails if the list cannot be read.

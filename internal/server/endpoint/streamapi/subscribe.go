@@ -7,6 +7,7 @@ import (
 	"github.com/ctl-sh/ctl/internal/server/endpoint"
 	"github.com/ctl-sh/ctl/internal/server/stream"
 	"github.com/ctl-sh/ctl/internal/state/query"
+	"github.com/ctl-sh/ctl/internal/util/backoff"
 	"github.com/ctl-sh/ctl/internal/util/failure"
 )
 
@@ -106,6 +107,9 @@ func (s *Subscriptions) sendChanges(
 			})
 			if err != nil {
 				return err
+			}
+			if delay := sub.BatchDelay(); delay > 0 && watch.Wait > 0 {
+				backoff.Sleep(ctx, delay)
 			}
 		}
 		if knownLeader {

@@ -168,6 +168,39 @@ func TestIdleSubscriptionsShareThePermissionCheck(t *testing.T) {
 	})
 }
 
+func TestChangesForManySubscribersAreBatchedAndSpreadOut(t *testing.T) {
+	runWithListServer(t, func(t *testing.T, s *listServer) {
+		var all []*openSubscription
+		for range 1000 {
+			all = append(all, s.subscribe(webSubscription))
+		}
+		sent := 0
+		for i := range 100 {
+			s.register(fmt.Sprint("n", i+1))
+			time.Sleep(20 * time.Millisecond)
+			synctest.Wait()
+			total := 0
+			for _, o := range all {
+				total += len(o.updates)
+			}
+			if i > 50 && total-sent > len(all)/4 {
+				t.Fatalf("change %d was followed by %d updates within 20 ms, want them spread out", i, total-sent)
+			}
+			sent = total
+		}
+		if sent > 12*len(all) {
+			t.Errorf("100 changes in 2 s took %d updates per subscriber, want at most 12", sent/len(all))
+		}
+		time.Sleep(400 * time.Millisecond)
+		synctest.Wait()
+		for _, o := range all {
+			if got := o.updates[len(o.updates)-1].Index; got != s.index {
+				t.Fatalf("400 ms after the last change, a subscriber has index %d, want %d", got, s.index)
+			}
+		}
+	})
+}
+
 func TestSubscriptionsWithoutALeader(t *testing.T) {
 	runWithListServer(t, func(t *testing.T, s *listServer) {
 		before := s.subscribe(webSubscription)
@@ -186,7 +219,7 @@ func TestSubscriptionsWithoutALeader(t *testing.T) {
 		before.expect(t, "after a short election", "1 updates, ended=false")
 
 		go s.Reader.WatchLeader(t.Context(), 7*time.Second, func() (bool, <-chan struct{}) { return false, nil })
-		time.Sleep(7 * time.Second)
+		time.Sleep(8 * time.Second)
 		before.expect(t, "after a long election", "1 updates, ended=true, error=No cluster leader")
 	})
 }
