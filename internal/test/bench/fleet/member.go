@@ -30,6 +30,8 @@ type member struct {
 	knowsAll bool
 	// message is this agent's memberlist alive message.
 	message []byte
+	// incarnation is the number of times that message was replaced.
+	incarnation uint32
 }
 
 // join starts gossip and, if pushPull is set, does a push/pull with one of the servers like an agent with retry_join.
@@ -100,7 +102,7 @@ func (m *member) pushPull(ctx context.Context, addr string) error {
 func (m *member) encodeAliveMessage(template gossip.Member, port uint16) []byte {
 	const aliveMessage, fields = 4, 6
 	b := msgp.AppendMapHeader([]byte{aliveMessage}, fields)
-	b = msgp.AppendUint32(msgp.AppendString(b, "Incarnation"), 1)
+	b = msgp.AppendUint32(msgp.AppendString(b, "Incarnation"), 1+m.incarnation)
 	b = msgp.AppendString(msgp.AppendString(b, "Node"), m.name)
 	b = msgp.AppendStringFromBytes(msgp.AppendString(b, "Addr"), m.ip.AsSlice())
 	b = msgp.AppendUint16(msgp.AppendString(b, "Port"), port)

@@ -72,7 +72,8 @@ func startWorker() (*workerProcess, error) {
 	if err != nil {
 		return nil, err
 	}
-	cmd := exec.Command(self)
+	// Real agents have their own hosts, so these get only the CPU time that the servers leave.
+	cmd := exec.Command("nice", "-n", "10", self)
 	cmd.Env, cmd.Stderr = append(os.Environ(), workerEnv+"=1"), os.Stderr
 	in, inErr := cmd.StdinPipe()
 	out, outErr := cmd.StdoutPipe()
@@ -211,10 +212,13 @@ func (w *worker) newMember(spec AgentSpec) *member {
 	return m
 }
 
-// Announce repeats the alive messages of the named agents, which may have been dropped.
+// Announce sends new alive messages for the named agents. The last ones may have been dropped, or a server may suspect
+// the agents, which they would hear from other members.
 func (w *worker) Announce(names map[string]bool, _ *bool) error {
 	for _, a := range w.agents {
 		if names[a.member.name] {
+			a.member.incarnation++
+			a.member.message = a.member.encodeAliveMessage(w.servers[0], w.net.port)
 			if err := a.member.broadcastAlive(w.gossipAddrs(), 1); err != nil {
 				return err
 			}
