@@ -47,7 +47,7 @@ const (
 	minReadRate = 256 << 10
 	// stallCheckInterval is the interval between two checks for stalled clients.
 	stallCheckInterval   = 50 * time.Millisecond
-	maxPooledLargeBuffer = 64 << 20
+	maxPooledLargeBuffer = 128 << 20
 )
 
 // getBuffer returns an empty buffer with a capacity of at least size bytes, and not much more.
