@@ -15,15 +15,15 @@ import (
 
 const (
 	// redialDelayPerMember, times the number of members, is the mean time between two dials to one server, so that a
-	// server that restarts gets about 1,000 connections per second. With more, agents find it later.
-	redialDelayPerMember = time.Millisecond
+	// server that restarts gets about 330 connections per second. With more, agents find it later. With less, a server
+	// with two CPUs gets more than it admits, and agents that renew sessions have to queue.
+	redialDelayPerMember = 3 * time.Millisecond
 	// Delays below minRedialDelay are left to gRPC's backoff. maxRedialDelay bounds the mean.
 	minRedialDelay = 250 * time.Millisecond
-	maxRedialDelay = 10 * time.Second
-	// The delay doubles up to maxRedialDoublings times while a server is too busy to keep its connections. Otherwise the
-	// redials alone could keep it busy. A connection that outlasts its delay by redialResetAfter resets the delay.
-	maxRedialDoublings = 2
-	redialResetAfter   = 10 * time.Second
+	maxRedialDelay = 15 * time.Second
+	// The delay is doubled while a server is too busy to keep its connections. Otherwise the redials alone could keep it
+	// busy. A connection that outlasts its delay by redialResetAfter resets the delay.
+	redialResetAfter = 10 * time.Second
 )
 
 var errRedialDelayed = errors.New("the last connection was closed; waiting to reconnect")
@@ -47,7 +47,6 @@ type redialLimiter struct {
 	mu        sync.Mutex // held during an attempt; gRPC makes one at a time
 	notBefore time.Time
 	lastErr   error
-	doublings int
 }
 
 // dialUnlessDelayed is a Dialer. If the last dial was too recent, it waits and repeats the last error, so that the next
@@ -66,12 +65,11 @@ func (l *redialLimiter) dialUnlessDelayed(ctx context.Context, addr string) (net
 		return nil, l.lastErr
 	}
 	conn, err := l.dial(ctx, addr)
-	if netutil.IsConnRefused(err) || now.Sub(l.notBefore) > redialResetAfter {
-		l.doublings = 0 // the server is down rather than busy, or the last connection was a good one
-	} else {
-		l.doublings = min(l.doublings+1, maxRedialDoublings)
+	delay := RedialDelay(l.members())
+	if !netutil.IsConnRefused(err) && now.Sub(l.notBefore) <= redialResetAfter {
+		delay *= 2 // the server is busy rather than down, and the last connection was not a good one
 	}
-	l.notBefore, l.lastErr = time.Now().Add(RedialDelay(l.members())<<l.doublings), err
+	l.notBefore, l.lastErr = time.Now().Add(delay), err
 	return conn, err
 }
 

@@ -21,10 +21,10 @@ func TestRedialsDependOnClusterSize(t *testing.T) {
 	}{
 		{5, false, syscall.ECONNREFUSED, 45, 95},
 		{5, false, syscall.ECONNRESET, 45, 95},
-		{5000, false, syscall.ECONNREFUSED, 7, 25},
-		{5000, false, syscall.ECONNRESET, 3, 8},
+		{5000, false, syscall.ECONNREFUSED, 3, 9},
+		{5000, false, syscall.ECONNRESET, 2, 5},
 		{5000, true, syscall.ECONNRESET, 45, 95},
-		{1 << 30, false, syscall.ECONNREFUSED, 4, 13},
+		{1 << 30, false, syscall.ECONNREFUSED, 3, 9},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			var dials atomic.Int64
