@@ -211,7 +211,7 @@ func (l *sharedList) refresh() store.WatchSet {
 	v.index = max(index, v.restored, 1) // as for every read; see package query
 	switch {
 	case err != nil:
-	case mustReload || old.err != nil || incremental != l.incremental || !incremental && isAnyClosed(l.watches):
+	case mustReload || old.err != nil || incremental != l.incremental || !incremental && store.AnyClosed(l.watches):
 		v.items, err = l.Items(tx)
 	case incremental && len(affected) > 0:
 		v.items, err = l.updateItems(tx, old.items, affected)
@@ -246,15 +246,4 @@ func (l *sharedList) updateItems(tx *store.Txn, items []*Item, keys map[string]s
 		}
 	}
 	return items, nil
-}
-
-func isAnyClosed(ws store.WatchSet) bool {
-	for ch := range ws {
-		select {
-		case <-ch:
-			return true
-		default:
-		}
-	}
-	return false
 }

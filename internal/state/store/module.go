@@ -30,6 +30,19 @@ type (
 	Group = tables.Group
 )
 
+// AnyClosed reports whether a channel in ws is closed, that is, whether the data that was read may have changed. It does
+// not block.
+func AnyClosed(ws WatchSet) bool {
+	for ch := range ws {
+		select {
+		case <-ch:
+			return true
+		default:
+		}
+	}
+	return false
+}
+
 // IndexID is the name of the unique index that every table has.
 const IndexID = tables.IndexID
 

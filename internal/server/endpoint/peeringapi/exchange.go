@@ -103,7 +103,7 @@ func (a *peeringAPI) exportServices(ctx context.Context, p *peering.Peering, l *
 		if !clustersEqual(localCluster, e.cluster) {
 			e.cluster, e.pending.From = localCluster, &localCluster
 		}
-		if changes.all || anyClosed(namesChanged) {
+		if changes.all || store.AnyClosed(namesChanged) {
 			namesChanged = store.WatchSet{}
 			exports, _, err := peering.ExportedServices(namesChanged, changes.tx)
 			if err != nil {
@@ -123,17 +123,6 @@ func (a *peeringAPI) exportServices(ctx context.Context, p *peering.Peering, l *
 		}
 		backoff.Sleep(ctx, exportBatchDelay)
 	}
-}
-
-func anyClosed(ws store.WatchSet) bool {
-	for c := range ws {
-		select {
-		case <-c:
-			return true
-		default:
-		}
-	}
-	return false
 }
 
 // queueNames adds the list of exported services to the pending message if it has changed, and all instances of those
