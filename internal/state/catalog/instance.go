@@ -9,24 +9,18 @@ import (
 // InstanceHealth returns the element of [InstanceHealths] that has the service ID on the node, or nil. t must not select
 // the mesh gateways. Its cost does not depend on the number of instances.
 func InstanceHealth(tx *store.Txn, t Target, node, id string) (*Health, error) {
-	s, err := ServiceByID(tx, node, id)
-	if s == nil || err != nil {
+	h, err := InstanceHealthByID(tx, node, id)
+	if h == nil || err != nil {
 		return nil, err
 	}
-	name := s.Service
+	name := h.Service.Service
 	if t.Connect {
-		name = s.MeshServiceName()
+		name = h.Service.MeshServiceName()
 	}
-	n, err := NodeByName(tx, node)
-	//nolint:staticcheck // the indexes use ToLower, which differs from EqualFold for some letters
-	if n == nil || err != nil || strings.ToLower(name) != strings.ToLower(t.Service) {
-		return nil, err
+	if _, key := t.indexAndKey(); strings.ToLower(name) != key {
+		return nil, nil
 	}
-	healths, err := addChecks(tx, []Instance{{Node: n, Service: s}})
-	if err != nil {
-		return nil, err
-	}
-	return &healths[0], nil
+	return h, nil
 }
 
 // InstancesWithRow returns the service instances whose [Health] includes row, which may be of any table or nil. A
@@ -36,10 +30,10 @@ func InstancesWithRow(tx *store.Txn, row any) ([]*Service, error) {
 	case *Service:
 		return []*Service{row}, nil
 	case *Node:
-		return listRowsOnNode[Service](nil, tx, TableServices, row.Node)
+		return ServicesOnNode(tx, row.Node)
 	case *Check:
 		if row.ServiceID == "" {
-			return listRowsOnNode[Service](nil, tx, TableServices, row.Node)
+			return ServicesOnNode(tx, row.Node)
 		}
 		if s, err := ServiceByID(tx, row.Node, row.ServiceID); s != nil || err != nil {
 			return []*Service{s}, err
