@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -173,9 +174,11 @@ func TestBootstrapWaitNamesReplica(t *testing.T) {
 	}
 	servers[2].NonVoter = true
 	const want = "not enough servers yet; c is a read replica and does not count toward bootstrap_expect"
-	if _, got := newNetwork().addServer("a", 3).selectFoundingServers(servers); got != want {
-		t.Errorf("got the reason %q, want %q", got, want)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		if _, got := newNetwork().addServer("a", 3).selectFoundingServers(servers); got != want {
+			t.Errorf("got the reason %q, want %q", got, want)
+		}
+	})
 }
 
 func TestReplicasDoNotOutvoteState(t *testing.T) {
