@@ -54,7 +54,7 @@ func unsupportedKeyGroups() []keyGroup {
 		{status: Ignored, capability: "use a dedicated exporter for host metrics", rows: []keySpec{
 			{"telemetry.enable_host_metrics", Bool, reloadNo, "false", "Report host metrics."},
 		}},
-		{status: Ignored, capability: "the agent cache is kept current automatically", rows: []keySpec{
+		{status: Ignored, capability: "the agent cache always receives changes automatically", rows: []keySpec{
 			{"cache", Object, reloadYes, "", "Agent cache settings."},
 			{"cache.entry_fetch_rate", Float, reloadYes, "", "Maximum number of refreshes per second for a cache entry."},
 			{"cache.entry_fetch_max_burst", Int, reloadYes, "2", "Maximum burst size for entry_fetch_rate."},
