@@ -181,7 +181,9 @@ func TestChangesForManySubscribersAreBatchedAndSpreadOut(t *testing.T) {
 			synctest.Wait()
 			total := 0
 			for _, o := range all {
+				o.mu.Lock()
 				total += len(o.updates)
+				o.mu.Unlock()
 			}
 			if i > 50 && total-sent > len(all)/4 {
 				t.Fatalf("change %d was followed by %d updates within 20 ms, want them spread out", i, total-sent)
