@@ -78,6 +78,8 @@ func TestRowCacheIsBounded(t *testing.T) {
 			if _, _, err := newTestList(name, rows, func(*testRow) string { return text }).selectRows(&c); err != nil {
 				t.Fatal(err)
 			}
+			c.mu.Lock()
+			defer c.mu.Unlock()
 			if c.lists[rowCacheKey{list: name}] == nil || len(c.lists) > maxRowCacheLists || len(c.lists) > 1 && c.bytes > maxRowCacheBytes {
 				t.Fatalf("after %s: %d lists with %d bytes, want that list and at most %d with %d", name, len(c.lists), c.bytes, maxRowCacheLists, maxRowCacheBytes)
 			}
@@ -91,6 +93,8 @@ func TestRowCacheIsBounded(t *testing.T) {
 		request("too large", 2*maxRowCacheBytes)
 		time.Sleep(rowCacheTTL)
 		synctest.Wait()
+		c.mu.Lock()
+		defer c.mu.Unlock()
 		if len(c.lists) > 0 || c.bytes != 0 {
 			t.Errorf("%d lists with %d bytes are left after %s, want none", len(c.lists), c.bytes, rowCacheTTL)
 		}
