@@ -18,12 +18,14 @@ import (
 	"github.com/ctl-sh/ctl/internal/util/backoff"
 )
 
-var subscriptionRuns = flag.Uint64("subscriptions", 3, "how many random runs compare a client agent's cache with the servers")
+var subscriptionRuns = flag.Uint64("subscriptions", 4, "how many random runs compare a client agent's cache with the servers")
 
 const (
 	managementSecret = "00000000-0000-4000-8000-000000000000"
 	// clientSlot is the slot of the client agent.
 	clientSlot = 3
+	// relaySlot is the slot of the client agent's server, if it is in another datacenter.
+	relaySlot = 4
 	// convergenceTime is how long a cache may lag once all faults are over. It covers an election, a connection's
 	// keepalive timeout and the backoff.
 	convergenceTime = 40 * time.Second
@@ -42,6 +44,7 @@ const accessorPrefix, secretPrefix = "acce5500", "5ec2e700"
 // cacheCluster is three servers and a client agent, with ACLs denying by default.
 type cacheCluster struct {
 	testCluster
+	remote bool // the client agent is in a second datacenter, whose server relays its subscriptions
 	client *schedule.Server
 	rand   *rand.Rand
 	saved  string // a snapshot
@@ -51,13 +54,14 @@ type cacheCluster struct {
 
 // TestCachedResponsesEqualTheServers makes random writes, ACL changes, restores, leader changes and connection losses.
 // Afterward, the client agent's cache must respond like a server, for every token. At no time may it contain an instance
-// on a node that no policy has ever allowed.
+// on a node that no policy has ever allowed. With odd seeds, the client agent is in another datacenter.
 func TestCachedResponsesEqualTheServers(t *testing.T) {
 	for seed := range *subscriptionRuns {
 		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) {
 			t.Parallel()
 			c := &cacheCluster{
 				testCluster: testCluster{Cluster: NewCluster(t.TempDir(), *level, seed)},
+				remote:      seed%2 == 1,
 				rand:        rand.New(rand.NewPCG(seed, 0)),
 			}
 			var err error
@@ -118,11 +122,27 @@ func (c *cacheCluster) setUp(ctx context.Context) (err error) {
 		"tokens":         map[string]any{"initial_management": managementSecret, "default": managementSecret},
 	}
 	join := []netip.Addr{hostAddr(0), hostAddr(1), hostAddr(2)}
-	for i := range clientSlot + 1 {
+	for i := range relaySlot + 1 {
 		s := &schedule.Server{Slot: i, Name: fmt.Sprint("agent", i), Addr: hostAddr(i), Join: join}
-		s.Settings = map[string]any{"acl": acl, "server": i != clientSlot, "leave_on_terminate": false}
-		if c.client = s; i != clientSlot {
+		s.Settings = map[string]any{
+			"acl":                acl,
+			"server":             i != clientSlot,
+			"leave_on_terminate": false,
+			"primary_datacenter": "dc1",
+			"ports":              map[string]any{"dns": -1},
+		}
+		if i >= clientSlot && c.remote {
+			s.Join, s.Settings["datacenter"] = []netip.Addr{hostAddr(relaySlot)}, "dc2"
+		}
+		switch {
+		case i < clientSlot:
 			s.Expect, c.servers = 3, append(c.servers, s)
+		case i == clientSlot:
+			c.client = s
+		case c.remote:
+			s.Expect, s.Settings["retry_join_wan"] = 1, []string{hostAddr(0).String()}
+		default:
+			continue
 		}
 		if err := c.Start(s); err != nil {
 			return err
@@ -130,7 +150,7 @@ func (c *cacheCluster) setUp(ctx context.Context) (err error) {
 	}
 	for i := range 3 {
 		policy := fmt.Sprintf(`{"Name":"p%d","Rules":%q}`, i, c.randomRules())
-		if _, err := c.requestUntilOK(ctx, clientSlot, http.MethodPut, "/v1/acl/policy", policy); err != nil {
+		if _, err := c.requestUntilOK(ctx, clientSlot, http.MethodPut, "/v1/acl/policy?dc=dc1", policy); err != nil {
 			return err
 		}
 	}
@@ -235,7 +255,7 @@ func (c *cacheCluster) injectFault(ctx context.Context) error {
 // watchForLeaks reads path from the client agent with blocking queries, until ctx is done or it finds a hidden node.
 func (c *cacheCluster) watchForLeaks(ctx context.Context, path, token string) error {
 	for index := "1"; ctx.Err() == nil; {
-		resp, err := c.Request(ctx, clientSlot, http.MethodGet, path+"?token="+token+"&index="+index, "")
+		resp, err := c.Request(ctx, clientSlot, http.MethodGet, path+"?dc=dc1&token="+token+"&index="+index, "")
 		if strings.Contains(string(resp.Body), `"secret"`) {
 			return fmt.Errorf("%s with the token %s: got %s, want nothing about the node \"secret\"", path, token, resp.Body)
 		}
@@ -261,7 +281,7 @@ func (c *cacheCluster) compareWithServer(ctx context.Context) error {
 	}
 	for _, token := range []string{managementSecret, tenantID(secretPrefix, 0), tenantID(secretPrefix, 1)} {
 		for _, path := range cachedPaths {
-			got, err := c.Request(ctx, clientSlot, http.MethodGet, path+"?cached&token="+token, "")
+			got, err := c.Request(ctx, clientSlot, http.MethodGet, path+"?dc=dc1&cached&token="+token, "")
 			if err != nil {
 				return err
 			}
