@@ -113,7 +113,7 @@ func (p *spacedRemovals) FilterFailedServerRemovals(
 // configuration, responds and is not a read replica:
 //
 //   - Autopilot may decide on stale state. A server that was removed since must not be added again, so
-//     the change is bound to the index of the checked configuration.
+//     the change is rejected if the configuration changed during the checks.
 //   - A leader that is the only voter, or has one follower, would lose its quorum by promoting a server
 //     that has just died.
 type guardedRaft struct {
@@ -141,7 +141,7 @@ func (p guardedRaft) AddVoter(id raft.ServerID, address raft.ServerAddress, _ ui
 				return rejectedFuture{fmt.Errorf("cannot promote server %s to voter yet: it is not responding", id)}
 			}
 		}
-		return p.Raft.AddVoter(id, address, config.Index(), timeout)
+		return p.ifUnchanged(config, func() raft.IndexFuture { return p.Raft.AddVoter(id, address, 0, timeout) })
 	}
 	return rejectedFuture{fmt.Errorf("cannot promote server %s to voter: it has been removed", id)}
 }
@@ -160,7 +160,7 @@ func (p guardedRaft) RemoveServer(id raft.ServerID, _ uint64, timeout time.Durat
 	if err := p.checkQuorumWithout(config, id); err != nil {
 		return rejectedFuture{fmt.Errorf("cannot remove voter %s yet: %w", id, err)}
 	}
-	return p.Raft.RemoveServer(id, config.Index(), timeout)
+	return p.ifUnchanged(config, func() raft.IndexFuture { return p.Raft.RemoveServer(id, 0, timeout) })
 }
 
 // DemoteVoter implements raftautopilot.Raft. It demotes only a server that confirms right now that it is a read
@@ -182,7 +182,16 @@ func (p guardedRaft) DemoteVoter(id raft.ServerID, _ uint64, timeout time.Durati
 	if minQuorum := p.minQuorum(); remain < minQuorum { // autopilot's state may predate the last change
 		return rejectedFuture{fmt.Errorf("cannot demote voter %s: min_quorum is %d", id, minQuorum)}
 	}
-	return p.Raft.DemoteVoter(id, config.Index(), timeout)
+	return p.ifUnchanged(config, func() raft.IndexFuture { return p.Raft.DemoteVoter(id, 0, timeout) })
+}
+
+// ifUnchanged makes a change unless the configuration differs from the checked one; probes can take seconds. Raft's
+// prevIndex would make this atomic, but GetConfiguration always reports index 0, which disables that comparison.
+func (p guardedRaft) ifUnchanged(checked raft.ConfigurationFuture, change func() raft.IndexFuture) raft.IndexFuture {
+	if !slices.Equal(p.GetConfiguration().Configuration().Servers, checked.Configuration().Servers) {
+		return rejectedFuture{errors.New("the Raft configuration changed while the servers were probed")}
+	}
+	return change()
 }
 
 // checkQuorumWithout fails if id is a voter and no majority of the other voters responds.

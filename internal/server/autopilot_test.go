@@ -85,6 +85,21 @@ func TestDeadOrRemovedServerGetsNoVote(t *testing.T) {
 	}
 }
 
+func TestServerRemovedDuringItsProbeIsNotAddedAgain(t *testing.T) {
+	t.Parallel()
+	r, _ := newSingleNodeLeader(t)
+	if err := r.AddNonvoter("b", "b:1", 0, time.Minute).Error(); err != nil {
+		t.Fatal(err)
+	}
+	removeAndRespond := func(id raft.ServerID) (responds, readReplica bool) {
+		return r.RemoveServer(id, 0, time.Minute).Error() == nil, false
+	}
+	err := guardedRaft{r, removeAndRespond, alwaysFalse, nil}.AddVoter("b", "b:1", 0, time.Minute).Error()
+	if servers := r.GetConfiguration().Configuration().Servers; err == nil || len(servers) != 1 {
+		t.Errorf("got the servers %v and the error %v, want only a and an error", servers, err)
+	}
+}
+
 // TestReplacedServerInRaft restarts servers with new logs, IDs and addresses.
 func TestReplacedServerInRaft(t *testing.T) {
 	t.Parallel()
