@@ -55,6 +55,35 @@ func (a *Agent) rpcIdentity() rpc.Identity {
 	return clientIdentity{lan: a.lan, rosterClusterID: a.ref.rosterClusterID}
 }
 
+// serverIdentity is the identity of a server on its cluster port.
+type serverIdentity struct {
+	*identity.Store
+	servers func() []gossip.Server
+}
+
+// AdmitPeer implements rpc.Identity. A new server joins the cluster of the first server that sends it Raft messages,
+// unless gossip shows that it was started for another one: gossip can leak between clusters that reuse an address.
+func (s serverIdentity) AdmitPeer(p identity.Peer, isRaft bool) error {
+	if !isRaft || p.Cluster == "" || s.Get().Cluster != "" {
+		return s.Store.AdmitPeer(p, isRaft)
+	}
+	var joined string
+	for _, server := range s.servers() {
+		switch {
+		case server.Status != gossip.StatusAlive || server.ClusterID == "":
+		case server.ClusterID == p.Cluster:
+			return s.Store.AdmitPeer(p, isRaft)
+		default:
+			joined = server.ClusterID
+		}
+	}
+	if joined != "" {
+		return failure.Newf(failure.Conflict, "this server has joined the gossip pool of cluster %s, but the peer belongs to cluster %s",
+			identity.ShortClusterID(joined), identity.ShortClusterID(p.Cluster))
+	}
+	return s.Store.AdmitPeer(p, isRaft)
+}
+
 // clientIdentity is the identity of a client agent. It belongs to the cluster of the servers that it knows, so that
 // another cluster's server at a reused address rejects it.
 type clientIdentity struct {

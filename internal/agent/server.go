@@ -42,7 +42,7 @@ func (a *Agent) initServer(rt *config.Runtime) (err error) {
 		Advertise:         net.TCPAddrFromAddrPort(rt.RPC.Advertise),
 		Dial:              a.tls.Dialer(tlsconf.ProtocolRaft, a.rpcDialer(rt)),
 		Security:          a.tls,
-		Identity:          a.identity,
+		Identity:          serverIdentity{a.identity, a.lan.Servers},
 		HandshakeTimeout:  rt.Limits.RPCHandshakeTimeout,
 		MaxConnsPerClient: rt.Limits.RPCMaxConnsPerClient,
 		Datacenter:        rt.Datacenter,
