@@ -59,17 +59,22 @@ func TestFilterSelectsEveryField(t *testing.T) {
 		if c.path == "" {
 			c.path = route
 		}
-		rows := fetchRows(t, v, c.path, c.rowsAt, "")
-		if c.fieldsFrom != "" {
-			rows = fetchRows(t, v, c.fieldsFrom, "", "")
+		fetchMatches := func() map[string]string {
+			matches := map[string]string{}
+			if c.fieldsFrom != "" {
+				collectMatches(fetchRows(t, v, c.fieldsFrom, "", ""), "", matches)
+			} else {
+				collectMatches(fetchRows(t, v, c.path, c.rowsAt, ""), "", matches)
+			}
+			return matches
 		}
-		matches := map[string]string{}
-		collectMatches(rows, "", matches)
+		matches := fetchMatches()
 		if len(matches) == 0 {
 			t.Errorf("%s returned no fields", c.path)
 		}
 		for same, other := range matches {
-			if len(fetchRows(t, v, c.path, c.rowsAt, same)) == 0 {
+			// A value can change after it was read: the agent syncs its proxy again when proxy-defaults reaches it.
+			if len(fetchRows(t, v, c.path, c.rowsAt, same)) == 0 && fetchMatches()[same] != "" {
 				t.Errorf("%s with the filter %s: got no rows, want some", c.path, same)
 			}
 			if got := fetchRows(t, v, c.path, c.rowsAt, other); len(got) > 0 {
