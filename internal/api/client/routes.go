@@ -130,3 +130,11 @@ func (c *Client) RedeemInvitation(ctx context.Context, id string) ([]byte, error
 	resp, err := c.Post(ctx, "/v1/ctl/invitation/"+id, Options{}, nil, nil)
 	return resp.Body, err
 }
+
+// Top returns the heaviest callers of the last minute. by is one of [api.TopGroupings] and sortBy one of
+// [api.TopColumns]; "" selects the default. Servers of older versions fail with NotFound.
+func (c *Client) Top(ctx context.Context, by, sortBy string, o Options) (top api.Top, err error) {
+	o.Query = url.Values{"by": {by}, "sort": {sortBy}}
+	_, err = c.Get(ctx, api.TopPath, o, &top)
+	return top, err
+}
