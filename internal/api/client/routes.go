@@ -2,8 +2,10 @@ package client
 
 import (
 	"context"
+	"net/http"
 	"net/netip"
 	"net/url"
+	"time"
 
 	"github.com/ctl-sh/ctl/internal/api"
 	"github.com/ctl-sh/ctl/internal/api/health"
@@ -137,4 +139,24 @@ func (c *Client) Top(ctx context.Context, by, sortBy string, o Options) (top api
 	o.Query = url.Values{"by": {by}, "sort": {sortBy}}
 	_, err = c.Get(ctx, api.TopPath, o, &top)
 	return top, err
+}
+
+// Limits returns the rate limits that have not expired. Servers of older versions fail with NotFound.
+func (c *Client) Limits(ctx context.Context, o Options) ([]api.Limit, error) {
+	return getAs[[]api.Limit](ctx, c, api.LimitsPath, o)
+}
+
+// SetLimit limits target to rate requests per second until ttl has passed, and returns the limit.
+func (c *Client) SetLimit(
+	ctx context.Context, target api.LimitTarget, rate float64, ttl time.Duration, o Options,
+) (limit api.Limit, err error) {
+	_, err = c.Put(ctx, api.LimitsPath, o, api.LimitRequest{LimitTarget: target, Rate: &rate, TTL: ttl.String()}, &limit)
+	return limit, err
+}
+
+// LiftLimit removes the rate limit on target. It fails as NotFound if there is none, and replaces o.Query.
+func (c *Client) LiftLimit(ctx context.Context, target api.LimitTarget, o Options) error {
+	o.Query = url.Values{"accessor": {target.Token}, "node": {target.Node}}
+	_, err := c.Do(ctx, http.MethodDelete, api.LimitsPath, o, nil, nil)
+	return err
 }

@@ -1,0 +1,71 @@
+package api
+
+import (
+	"strings"
+	"time"
+
+	"github.com/ctl-sh/ctl/internal/util/failure"
+)
+
+// LimitsPath is the route that lists, sets and lifts the rate limits of a datacenter.
+const LimitsPath = "/v1/ctl/limits"
+
+// The bounds of rate limits.
+const (
+	// MaxLimits is the number of limits that a datacenter can have.
+	MaxLimits = 256
+	// MinLimitRate and MaxLimitRate bound rates other than 0, in requests per second.
+	MinLimitRate, MaxLimitRate = 0.01, 1_000_000
+	// MinLimitTTL and MaxLimitTTL bound the time until a limit expires.
+	MinLimitTTL, MaxLimitTTL = time.Second, 30 * 24 * time.Hour
+	// DefaultLimitTTL is the time until a limit expires if the request sets none.
+	DefaultLimitTTL = time.Hour
+)
+
+// LimitTarget is the caller that a rate limit applies to. Exactly one field is set.
+type LimitTarget struct {
+	// Token is an AccessorID.
+	Token string `json:",omitempty"`
+	// Node is the name of the agent that receives the requests.
+	Node string `json:",omitempty"`
+}
+
+// String returns the kind and name of the target, for messages.
+func (t LimitTarget) String() string {
+	if t.Token != "" {
+		return "token " + t.Token
+	}
+	return "node " + t.Node
+}
+
+// Validate returns a BadRequest error unless exactly one field is set.
+func (t LimitTarget) Validate() error {
+	if (strings.TrimSpace(t.Token) == "") == (strings.TrimSpace(t.Node) == "") {
+		return failure.New(failure.BadRequest, "specify either a token's AccessorID or a node name")
+	}
+	return nil
+}
+
+// LimitRequest sets a rate limit. It replaces any existing limit on the target.
+type LimitRequest struct {
+	LimitTarget
+	// Rate is the number of requests per second that each agent accepts; 0 rejects all. It is required.
+	Rate *float64
+	// TTL is the time until the limit expires, such as "15m". "" means [DefaultLimitTTL].
+	TTL string `json:",omitempty"`
+}
+
+// Limit is a rate limit on one token or node.
+type Limit struct {
+	LimitTarget
+	// Description is the token's description.
+	Description string `json:",omitempty"`
+	// Hidden is true if the target was removed because the request's token is not allowed to read it.
+	Hidden bool `json:",omitempty"`
+	// Rate is the number of requests per second that each agent accepts; 0 rejects all.
+	Rate float64
+	// Expires is when the limit is lifted automatically.
+	Expires time.Time
+	// Warnings describe side effects of the limit. Only the response to a LimitRequest has them.
+	Warnings []string `json:",omitempty"`
+}
