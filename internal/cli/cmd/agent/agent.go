@@ -2,8 +2,8 @@
 //
 // It builds the configuration from flags and files, sets up logging and handles signals. SIGHUP reloads the
 // configuration, as does a change to its files if auto_reload_config is enabled. SIGINT and SIGTERM either leave the
-// cluster or just stop the agent, as configured; a second signal exits immediately. Exit codes match Consul's agent: 0
-// after leaving, 1 after stopping without leaving and after any failure.
+// cluster or just stop the agent, as configured; a second signal exits immediately. SIGUSR2 never leaves. Exit codes
+// match Consul's agent: 0 after leaving, 1 after stopping without leaving and after any failure.
 package agent
 
 import (
@@ -12,6 +12,7 @@ import (
 	"fmt"
 	"os"
 	"os/signal"
+	"slices"
 	"syscall"
 	"time"
 
@@ -44,7 +45,11 @@ func NewCommand(f *cli.Factory) *cobra.Command {
 and replicate the cluster state; client agents forward requests to the servers.
 
 Configure the agent with JSON or HCL files and with flags. Flags take precedence
-over files.`,
+over files.
+
+SIGHUP reloads the configuration. SIGTERM and SIGINT stop the agent, and by
+default a client agent also leaves the cluster. To restart an agent, stop it
+with SIGUSR2: it never leaves, so its services and sessions are preserved.`,
 		Example: `ctl agent -dev                                # single in-memory server
 ctl agent -config-dir /etc/ctl.d              # load configuration files
 ctl agent -retry-join 10.0.0.1                # join a cluster as a client`,
@@ -92,7 +97,7 @@ func (o *options) runAgent(ctx context.Context) (err error) {
 	}
 	// Catch signals before starting the agent, so that one that arrives during startup also shuts it down cleanly.
 	signals := make(chan os.Signal, 4)
-	signal.Notify(signals, syscall.SIGINT, syscall.SIGTERM, syscall.SIGHUP)
+	signal.Notify(signals, append([]os.Signal{syscall.SIGINT, syscall.SIGTERM, syscall.SIGHUP}, restartSignals...)...)
 	defer signal.Stop(signals)
 	signal.Ignore(syscall.SIGPIPE)
 	var join []string
@@ -167,22 +172,28 @@ func (o *options) superviseAgent(ctx context.Context, a *agent.Agent, rt *config
 }
 
 // shutdownOnSignal stops the agent, gracefully or not depending on the signal and the configuration. A second signal
-// exits immediately.
+// exits immediately, except for SIGTERM after a restart signal: a script sends both if it cannot choose the service
+// manager's signal, or if the agent may be too old to know the first.
 func shutdownOnSignal(a *agent.Agent, rt *config.Runtime, logs *logging.Logs, sig os.Signal, signals <-chan os.Signal, exited <-chan error) error {
 	log := logs.Logger()
-	leave := rt.LeaveOnTerminate
+	restarting := slices.Contains(restartSignals, sig)
+	leave := rt.LeaveOnTerminate && !restarting
 	if sig == os.Interrupt {
 		leave = !rt.SkipLeaveOnInterrupt
 	}
 	leaveDone := make(chan error, 1)
-	if leave {
+	switch {
+	case restarting:
+		log.Info("stopping for a restart without leaving the cluster")
+		a.Stop()
+	case leave:
 		log.Info("leaving the cluster gracefully; send a second signal to exit immediately")
 		go func() {
 			ctx, cancel := context.WithTimeout(context.Background(), leaveTimeout)
 			defer cancel()
 			leaveDone <- a.Leave(ctx)
 		}()
-	} else {
+	default:
 		log.Info("Graceful shutdown disabled. Exiting")
 		a.Stop()
 	}
@@ -199,7 +210,7 @@ func shutdownOnSignal(a *agent.Agent, rt *config.Runtime, logs *logging.Logs, si
 			}
 			return err
 		case sig := <-signals:
-			if sig == syscall.SIGHUP {
+			if sig == syscall.SIGHUP || slices.Contains(restartSignals, sig) || restarting && sig == syscall.SIGTERM {
 				continue
 			}
 			log.Warn("caught second signal, exiting immediately", "signal", sig)

@@ -1,0 +1,11 @@
+//go:build !windows
+
+package agent
+
+import (
+	"os"
+	"syscall"
+)
+
+// restartSignals stop the agent without leaving the cluster, regardless of the configuration.
+var restartSignals = []os.Signal{syscall.SIGUSR2}
