@@ -118,6 +118,9 @@ nfpms:
       postinstall: scripts/packaging/postinstall.sh
       preremove: scripts/packaging/preremove.sh
       postremove: scripts/packaging/postremove.sh
+    apk:
+      scripts:
+        postupgrade: scripts/packaging/postinstall.sh
 
 changelog:
   disable: true

@@ -121,6 +121,7 @@ var otherPages = map[string]string{
 	"prometheus.md":                "package compat/apps",
 	"register-a-service.md":        "scripts services",
 	"remove-a-service.md":          "script services/removed",
+	"restart-an-agent.md":          "script cluster/restart, package e2e/roll, make long packages",
 	"rotate-certificates.md":       "TestCertificatesAreReplacedUnderWrites",
 	"rotate-the-ca.md":             "script connect/ca",
 	"disaster-recovery.md":         "TestIntegrationRunbooks",
