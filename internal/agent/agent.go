@@ -14,6 +14,7 @@ import (
 	"github.com/ctl-sh/ctl/internal/agent/dnsserver"
 	"github.com/ctl-sh/ctl/internal/agent/leafcert"
 	"github.com/ctl-sh/ctl/internal/agent/metrics"
+	"github.com/ctl-sh/ctl/internal/agent/usage"
 	"github.com/ctl-sh/ctl/internal/cluster/gossip"
 	"github.com/ctl-sh/ctl/internal/cluster/identity"
 	"github.com/ctl-sh/ctl/internal/cluster/roster"
@@ -85,6 +86,8 @@ type Agent struct {
 	http         *httpserver.Server
 
 	restored watchable.Value[uint64] // index of the last snapshot restore; see resyncAfterRestores
+
+	usage usage.Meter // counts the requests that this agent answers
 
 	reloadMu sync.Mutex
 

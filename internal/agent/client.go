@@ -8,6 +8,7 @@ import (
 
 	"github.com/ctl-sh/ctl/internal/agent/delegation"
 	"github.com/ctl-sh/ctl/internal/agent/remoteops"
+	"github.com/ctl-sh/ctl/internal/agent/usage"
 	"github.com/ctl-sh/ctl/internal/config"
 	"github.com/ctl-sh/ctl/internal/httpapi/forward"
 	"github.com/ctl-sh/ctl/internal/server/endpoint/streamapi"
@@ -32,6 +33,7 @@ func (a *Agent) newClientRole(rt *config.Runtime) *role {
 			stream.Routes(),
 			remoteOps.Routes(),
 			history.Routes(nil),
+			(*usage.Server)(nil).Routes(),
 			endpoints.routes(),
 			(*delegation.Issuer)(nil).Routes(),
 		),
@@ -39,6 +41,7 @@ func (a *Agent) newClientRole(rt *config.Runtime) *role {
 			{Name: "server roster", Run: a.roster.Run},
 			{Name: "request forwarder", Run: forwarder.Run},
 			{Name: "remote operations", Run: remoteOps.Run},
+			{Name: "usage", Run: a.newUsageReporter().Run},
 			a.acls.phaseWatcherComponent(a.roster, a.log),
 		},
 		leaveCluster: a.lan.Leave,

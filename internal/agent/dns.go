@@ -3,6 +3,7 @@ package agent
 import (
 	"github.com/ctl-sh/ctl/internal/agent/dnsserver"
 	"github.com/ctl-sh/ctl/internal/agent/metrics"
+	"github.com/ctl-sh/ctl/internal/api"
 	"github.com/ctl-sh/ctl/internal/config"
 )
 
@@ -21,6 +22,14 @@ func (a *Agent) initDNSServer(rt *config.Runtime) (err error) {
 		TranslateWAN: rt.TranslateWANAddrs,
 		Settings:     dnsSettings(rt),
 		Logger:       a.componentLogger("agent.dns"),
+		Count: func(client, service string, u api.Usage) {
+			a.usage.Count(api.UsageKey{
+				Node:    rt.NodeName,
+				Address: client,
+				Route:   api.DNSRoute,
+				Service: service,
+			}, u)
+		},
 		Metrics: dnsserver.Metrics{
 			Domain:  a.metrics.Sample("dns.domain_query"),
 			Reverse: a.metrics.Sample("dns.ptr_query"),

@@ -32,6 +32,7 @@ func (a *Agent) initHTTPMux(rt *config.Runtime) error {
 		NodeName: rt.NodeName,
 		Logger:   log,
 		Metrics:  routeMetrics{a.metrics},
+		Count:    a.usage.Count,
 
 		ACLs:               a.acls,
 		DefaultACLPolicy:   rt.ACL.DefaultPolicy,

@@ -12,6 +12,7 @@ import (
 	"github.com/ctl-sh/ctl/internal/agent/auth"
 	"github.com/ctl-sh/ctl/internal/agent/delegation"
 	"github.com/ctl-sh/ctl/internal/agent/remoteops"
+	"github.com/ctl-sh/ctl/internal/agent/usage"
 	"github.com/ctl-sh/ctl/internal/config"
 	"github.com/ctl-sh/ctl/internal/httpapi"
 	"github.com/ctl-sh/ctl/internal/httpapi/openapi"
@@ -33,6 +34,7 @@ func Routes() []httpapi.Route {
 		a.newEndpoints(&config.Runtime{Config: &config.Config{}}, nil).routes(),
 		remoteops.New(remoteops.Config{}).Routes(),
 		history.Routes(nil),
+		(*usage.Server)(nil).Routes(),
 		(&agentapi.API{}).Routes(),
 		(&connectapi.API{}).Routes(),
 		(&dnsapi.API{}).Routes(),

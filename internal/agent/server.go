@@ -106,7 +106,7 @@ func (a *Agent) newServerRole(rt *config.Runtime) (*role, error) {
 	hub := stream.New(stream.Config{DB: s.DB(), Logger: log, AffectedItems: catalogapi.AffectedItems})
 	subscribe := a.newServerSubscriber(rt, forwarder, endpoints.streamTopics(), hub)
 	streamAPI := a.newServerStreamAPI(rt, forwarder, endpoints.streamTopics(), hub)
-	recorder := a.newHistoryRecorder(rt, log)
+	recorder, usage := a.newHistoryRecorder(rt, log), a.newUsageServer(rt)
 	opsConfig := a.remoteOpsConfig(rt)
 	opsConfig.Port, opsConfig.PermissionsVersion = a.clusterPort, a.acls.PermissionsVersion
 	remoteOps := remoteops.New(opsConfig)
@@ -133,6 +133,7 @@ func (a *Agent) newServerRole(rt *config.Runtime) (*role, error) {
 			streamAPI.Routes(),
 			remoteOps.Routes(),
 			history.Routes(recorder),
+			usage.Routes(),
 			endpoints.routes(),
 			replicator.Routes(),
 			issuer.Routes(),
@@ -146,6 +147,7 @@ func (a *Agent) newServerRole(rt *config.Runtime) (*role, error) {
 				{Name: "remote operations", Run: remoteOps.Run},
 				{Name: "change stream", Run: hub.Run},
 				{Name: "history", Run: recorder.Run},
+				{Name: "usage", Run: usage.Run},
 				a.acls.phasePublisherComponent(s, a.lan, a.log),
 			},
 		),

@@ -51,6 +51,7 @@ func (m *Mux) serveFromCache(ctx context.Context, x *exchange) (result, bool) {
 			ctx = m.withParking(ctx, x)
 		}
 		if resp, err := m.cfg.Cache.Get(ctx, x.req, mustForward); resp != nil || err != nil {
+			m.countBlockingQuery(x)
 			return newResult(ctx, resp, err), true
 		}
 	}

@@ -29,7 +29,7 @@ func (m *Mux) dispatch(ctx context.Context, x *exchange) result {
 		w := x.placement()
 		// A resumed query continues here, even if this agent would no longer be the right one for a new request.
 		local := w == Local || x.resumed != nil || m.cfg.Dispatcher.CanServeLocally(w, x.req.Options.Datacenter)
-		if local {
+		if x.forwarded = !local; local {
 			res = m.handleLocally(ctx, x, w)
 		} else {
 			res = m.forwardRequest(ctx, x)
@@ -92,7 +92,7 @@ func (x *exchange) placement() Placement {
 	if x.route.WhereOf != nil {
 		w = x.route.WhereOf(x.req)
 	}
-	if w == Server && x.req.Options.Mode != query.Stale {
+	if w == Server && x.req.Options.Mode != query.Stale && !x.route.AnyServer {
 		return Current
 	}
 	return w

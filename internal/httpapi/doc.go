@@ -28,7 +28,7 @@
 //	encodeResult            the body                                                   encode.go
 //	     |
 //	     v
-//	respondToClient or respondToAgent: audit log, headers, gzip, metrics               write.go
+//	respondToClient or respondToAgent: audit log, headers, gzip, metrics, usage        write.go
 //
 // A handler can run more than once for a request. Each reason has one loop:
 //

@@ -18,6 +18,7 @@ const LineageParam = "ctl-lineage"
 // handleLocally serves the request on this agent, which satisfies placement w. A server also tells the agents and
 // datacenters that watch it which cluster it belongs to, so that they notice when the cluster has been replaced.
 func (m *Mux) handleLocally(ctx context.Context, x *exchange, w Placement) result {
+	m.countBlockingQuery(x)
 	req := x.req
 	reportCluster := m.cfg.ClusterID != nil && w != Local && x.fromAgent && req.Method == http.MethodGet
 	if reportCluster {
@@ -49,6 +50,7 @@ func (m *Mux) handleLocally(ctx context.Context, x *exchange, w Placement) resul
 func (m *Mux) admitAndRunHandler(ctx context.Context, x *exchange) result {
 	if m.cfg.Admit != nil && x.route.rateLimited && !x.fromAgent && x.resumed == nil {
 		if err := m.cfg.Admit(x.req.Method != http.MethodGet); err != nil {
+			x.overLimit = true
 			return result{err: err}
 		}
 	}

@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/ctl-sh/ctl/internal/api"
 	"github.com/ctl-sh/ctl/internal/util/connlimit"
 )
 
@@ -46,6 +47,9 @@ type Config struct {
 	Dispatcher Dispatcher
 	Logger     *slog.Logger
 	Metrics    Metrics
+	// Count, if set, is called for every request that this agent answers instead of forwarding it. The key's Token is a
+	// secret. Count must not block or keep the key's strings.
+	Count func(api.UsageKey, api.Usage)
 	// NodeName is the name of this agent, for handlers whose response depends on the receiving
 	// agent.
 	NodeName string

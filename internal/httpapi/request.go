@@ -44,6 +44,8 @@ type Request struct {
 	hidden           bool // see Visible
 	audited          bool // the receiving agent audits the request
 	decoded          any  // see SetDecoded
+
+	usageKey, usageService string // see CountFor
 }
 
 // Visible returns allowed, which is whether the token may read a row of the response, and records whether any row was

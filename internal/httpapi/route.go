@@ -61,6 +61,8 @@ type Route struct {
 	Where Placement
 	// WhereOf, if set, overrides Where per request, for routes whose requests can either read or write.
 	WhereOf func(*Request) Placement
+	// AnyServer lets every server run a Server route in every consistency mode, because it reads no replicated state.
+	AnyServer bool
 	// Reads marks a read-only route whose method is not GET. Its requests may select a consistency mode and block for a
 	// change.
 	Reads bool
@@ -124,7 +126,8 @@ type endpoint struct {
 type boundRoute struct {
 	Route
 	observe     Observer
-	rateLimited bool // Config.Admit is called
+	rateLimited bool   // Config.Admit is called
+	usageName   string // see api.UsageKey
 }
 
 func (e *endpoint) routeForMethod(method string) *boundRoute {
@@ -164,7 +167,12 @@ func newRouteTable(routes []Route, metrics Metrics) (*routeTable, error) {
 		}
 		e.internal = r.Internal
 		label := strings.ReplaceAll(strings.TrimPrefix(e.prefix+e.suffix, "/"), "/", "_")
-		e.methods = append(e.methods, boundRoute{Route: r, observe: metrics.Route(r.Method, label), rateLimited: countsTowardRateLimit(&r)})
+		e.methods = append(e.methods, boundRoute{
+			Route:       r,
+			observe:     metrics.Route(r.Method, label),
+			rateLimited: countsTowardRateLimit(&r),
+			usageName:   r.Method + " " + r.Pattern,
+		})
 		e.allow += "," + r.Method
 	}
 	return t, nil
@@ -172,7 +180,7 @@ func newRouteTable(routes []Route, metrics Metrics) (*routeTable, error) {
 
 // countsTowardRateLimit reports whether requests for r count toward a server's rate limits.
 func countsTowardRateLimit(r *Route) bool {
-	return r.Where != Local && !r.Internal && !strings.HasPrefix(r.Pattern, "/v1/status/") && !strings.HasPrefix(r.Pattern, "/v1/operator/")
+	return r.Where != Local && !r.Internal && !r.AnyServer && !strings.HasPrefix(r.Pattern, "/v1/status/") && !strings.HasPrefix(r.Pattern, "/v1/operator/")
 }
 
 func (t *routeTable) getOrCreateEndpoint(pattern string) (*endpoint, error) {

@@ -147,6 +147,10 @@ type exchange struct {
 	elements       int                // JSON elements in the body; see measureJSON
 	cancelBlocking context.CancelFunc // set while the request counts as a blocking query
 
+	// Set by dispatch.
+	forwarded bool // the last attempt was to forward the request
+	overLimit bool // Config.Admit has rejected it
+
 	// Set by runHandler: the token's permissions when the request first ran.
 	permissions any
 }

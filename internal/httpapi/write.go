@@ -33,6 +33,7 @@ func (m *Mux) respondToClient(x *exchange, a *encodedResponse) {
 	a.adjustErrorForClient(r.Method)
 	x.audit.finishWithResponse(a)
 	m.logRequest(r.Context(), "request finished", r.Method, r.URL.Path, r.RemoteAddr, a, x.start)
+	m.countResponse(x, a)
 	m.writeResponse(x.w, r, a)
 	if x.route != nil {
 		x.route.observe.Observe(a.status, time.Since(x.start))
@@ -48,6 +49,7 @@ func (m *Mux) respondToAgent(ctx context.Context, x *exchange, a *encodedRespons
 	if x.route != nil {
 		x.route.observe.Observe(a.status, time.Since(x.start))
 	}
+	m.countResponse(x, a)
 	msg := "internal request finished"
 	if x.hops > 0 {
 		msg = "forwarded request finished"

@@ -16,6 +16,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/ctl-sh/ctl/internal/api"
 	"github.com/ctl-sh/ctl/internal/api/client"
 	"github.com/ctl-sh/ctl/internal/server/endpoint"
 	"github.com/ctl-sh/ctl/internal/server/endpoint/aclapi"
@@ -193,7 +194,7 @@ func (r *Resolver) lookupSubject(ctx context.Context, token string) (*subject, e
 	if g := grantFromContext(ctx, token); g != nil {
 		return g.subject, g.err
 	}
-	if r.isRecoveryToken(token) {
+	if r.IsRecoveryToken(token) {
 		return r.recovery, nil
 	}
 	switch fromState, err := r.resolvesFromStateStore(token); {
@@ -206,7 +207,31 @@ func (r *Resolver) lookupSubject(ctx context.Context, token string) (*subject, e
 	}
 }
 
-func (r *Resolver) isRecoveryToken(token string) bool {
+// Identify returns the AccessorID and description of the token with a secret, as far as this server knows it without a
+// request to another. It returns [api.UnknownToken] for other secrets, and "" if ACLs are disabled.
+func (r *Resolver) Identify(secret string) (accessorID, description string) {
+	switch {
+	case !r.Enabled():
+		return "", ""
+	case r.IsRecoveryToken(secret):
+		return r.recovery.accessor, ""
+	}
+	tx, _ := r.cfg.DB.Read()
+	if t, _, err := acl.TokenBySecret(nil, tx, secret); t != nil && err == nil {
+		return t.AccessorID, t.Description
+	}
+	if r.remote != nil {
+		r.remote.mu.Lock()
+		defer r.remote.mu.Unlock()
+		if e := r.remote.cached[secret]; e != nil {
+			return e.accessor, e.description
+		}
+	}
+	return api.UnknownToken, ""
+}
+
+// IsRecoveryToken reports whether token is this agent's recovery token.
+func (r *Resolver) IsRecoveryToken(token string) bool {
 	if token == "" || r.cfg.Tokens == nil {
 		return false
 	}

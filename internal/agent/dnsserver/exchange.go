@@ -11,6 +11,7 @@ import (
 
 	"github.com/ctl-sh/ctl/internal/agent/cache"
 	"github.com/ctl-sh/ctl/internal/agent/dnsserver/dnswire"
+	"github.com/ctl-sh/ctl/internal/api"
 	"github.com/ctl-sh/ctl/internal/util/failure"
 )
 
@@ -55,6 +56,10 @@ type exchange struct {
 	txtBuf           []byte // data of a TXT record
 	recursorResponse []byte // relayed to the client as is
 	suffixes         []cachedSuffix
+
+	service         string     // the service that the query looks up, if any
+	countedClient   netip.Addr // the last client that was counted
+	countedClientIP string     // the same as text
 }
 
 // zone is a domain for which the server is authoritative.
@@ -72,6 +77,7 @@ var errNXDomain = errors.New("no such name")
 // handleQuery returns the response to packet, or nil if there must be none. It is valid until the next call. mayBlock
 // allows requests to other agents and recursors; without it, a query that needs them fails with cache.ErrNotCached.
 func (x *exchange) handleQuery(ctx context.Context, packet []byte, via transport, mayBlock bool) ([]byte, error) {
+	x.service = ""
 	req, ok := dnswire.ParseQuery(packet)
 	if !ok {
 		return nil, nil
@@ -95,6 +101,24 @@ func (x *exchange) handleQuery(ctx context.Context, packet []byte, via transport
 		return x.recursorResponse, nil
 	}
 	return x.msg.Pack(&x.req, x.maxResponseBytes()), nil
+}
+
+// countQuery counts the query that x has handled, whose packets have the given total size.
+func (x *exchange) countQuery(client netip.Addr, bytes int, rejected bool) {
+	if x.server.cfg.Count == nil {
+		return
+	}
+	if client != x.countedClient { // most queries come from one local resolver, so this rarely allocates
+		x.countedClient, x.countedClientIP = client, ""
+		if client.IsValid() {
+			x.countedClientIP = client.String()
+		}
+	}
+	u := api.Usage{Reads: 1, Bytes: uint64(bytes)}
+	if rejected {
+		u.Reads, u.Rejections = 0, 1
+	}
+	x.server.cfg.Count(x.countedClientIP, x.service, u)
 }
 
 // Sizes of messages: RFC 1035 section 4.2.1; the largest UDP payload less the

@@ -243,11 +243,13 @@ func (s *Server) servePackets(ctx context.Context, pc net.PacketConn) error {
 		failed = 0
 		resp, err := x.handleQuery(ctx, buffer[:n], overUDP, false)
 		if errors.Is(err, cache.ErrNotCached) {
-			if !s.tryHandleAsync(ctx, append([]byte(nil), buffer[:n]...), socket, from) {
-				x.setRcodeAndClearRecords(dns.RcodeServerFailure)
-				resp = x.msg.Pack(&x.req, plainUDPBytes)
+			if s.tryHandleAsync(ctx, append([]byte(nil), buffer[:n]...), socket, from) {
+				continue
 			}
+			x.setRcodeAndClearRecords(dns.RcodeServerFailure)
+			resp = x.msg.Pack(&x.req, plainUDPBytes)
 		}
+		x.countQuery(from.ip(), n+len(resp), err != nil || resp == nil)
 		if resp != nil {
 			_ = socket.write(resp, from) // the client may no longer exist
 		}
@@ -289,6 +291,7 @@ func (s *Server) handleBlocking(ctx context.Context, packet []byte, via transpor
 		x.setRcodeAndClearRecords(dns.RcodeServerFailure)
 		resp = x.msg.Pack(&x.req, x.maxResponseBytes())
 	}
+	x.countQuery(client, len(packet)+len(resp), false)
 	return resp, x
 }
 
@@ -360,15 +363,16 @@ func (s *Server) serveConn(ctx context.Context, conn net.Conn) {
 func (s *Server) handleTCPQuery(ctx context.Context, packet []byte, ip netip.Addr) ([]byte, *exchange) {
 	x, _ := s.exchanges.Get().(*exchange)
 	resp, err := x.handleQuery(ctx, packet, overTCP, false)
-	if err == nil {
-		return resp, x
-	}
-	if !s.limiter.allow(ip, time.Now()) {
+	if err != nil {
+		if s.limiter.allow(ip, time.Now()) {
+			s.exchanges.Put(x)
+			return s.handleBlocking(ctx, packet, overTCP, ip)
+		}
 		x.setRcodeAndClearRecords(dns.RcodeServerFailure)
-		return x.msg.Pack(&x.req, x.maxResponseBytes()), x
+		resp = x.msg.Pack(&x.req, x.maxResponseBytes())
 	}
-	s.exchanges.Put(x)
-	return s.handleBlocking(ctx, packet, overTCP, ip)
+	x.countQuery(ip, len(packet)+len(resp), err != nil || resp == nil)
+	return resp, x
 }
 
 // HandleQuery returns the wire-format response to a client's query, or nil if there is none. It behaves as over TCP,

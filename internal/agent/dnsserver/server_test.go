@@ -21,6 +21,7 @@ import (
 	"go.uber.org/goleak"
 
 	"github.com/ctl-sh/ctl/internal/agent/cache"
+	"github.com/ctl-sh/ctl/internal/api"
 	"github.com/ctl-sh/ctl/internal/test/testenv"
 )
 
@@ -190,6 +191,28 @@ func TestBlockedQueriesDoNotDelayOthers(t *testing.T) {
 	for range 2 {
 		if m := <-responses; m == nil || len(m.Answer) != 1 {
 			t.Errorf("one that waited: %v", m)
+		}
+	}
+}
+
+func TestEveryQueryIsCountedOnce(t *testing.T) {
+	counted := make(chan string, 10)
+	b := &blockingLookup{newTestCatalog(), make(chan struct{}, 10), make(chan struct{})}
+	close(b.release)
+	r := startServer(t, b, func(c *Config) {
+		c.Count = func(client, service string, u api.Usage) {
+			counted <- fmt.Sprintf("%s %s reads=%d %t", client, service, u.Reads, u.Bytes > 0)
+		}
+	})
+	for network, at := range map[string]string{"udp": r.udp, "tcp": r.tcp} {
+		for name, service := range map[string]string{"web.service": "web", "slow.service": "slow", "none.node": ""} {
+			exchangeWith(t, network, at, newQuery(name+".consul.", dns.TypeA))
+			want := "127.0.0.1 " + service + " reads=1 true"
+			if n := len(counted); n != 1 {
+				t.Fatalf("%s over %s: counted %d times, want once", name, network, n)
+			} else if got := <-counted; got != want {
+				t.Errorf("%s over %s: got %q, want %q", name, network, got, want)
+			}
 		}
 	}
 }

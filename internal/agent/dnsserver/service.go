@@ -38,6 +38,7 @@ const (
 
 // answerService answers a query for the instances of a service.
 func (x *exchange) answerService(s parsedName) error {
+	x.service = s.name
 	svc, err := x.lookupInstances(s)
 	if err != nil {
 		return err
@@ -401,6 +402,7 @@ func (x *exchange) addInZoneAddresses(owner dnswire.Name, s parsedName, f addres
 		}
 		add(selectTaggedAddress(n.Address, n.Tagged, f, x.needsWANAddress(s.dc)))
 	case kindService, kindConnect:
+		x.service = s.name
 		svc, err := x.lookupInstances(s)
 		if err != nil {
 			return "", err

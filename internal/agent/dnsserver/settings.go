@@ -7,6 +7,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/ctl-sh/ctl/internal/api"
 )
 
 // Config contains the dependencies and settings of a Server. Domain, Datacenter and Lookup are
@@ -26,6 +28,9 @@ type Config struct {
 	Lookup   Lookup
 	Metrics  Metrics
 	Logger   *slog.Logger
+	// Count, if set, is called for every query with the client's IP address and the service that it looks up, or "". It
+	// must not block.
+	Count func(client, service string, u api.Usage)
 	// Limits restrict the work of the server.
 	Limits Limits
 }

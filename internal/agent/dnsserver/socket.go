@@ -29,6 +29,9 @@ func (s clientAddr) ip() netip.Addr {
 	case s.session != nil:
 		s.addr = s.session.RemoteAddr()
 	}
+	if udp, ok := s.addr.(*net.UDPAddr); ok {
+		return udp.AddrPort().Addr().Unmap()
+	}
 	ap, _ := netip.ParseAddrPort(s.addr.String())
 	return ap.Addr().Unmap()
 }

@@ -139,6 +139,7 @@ func (a *API) handleRegisterService(ctx context.Context, r *httpapi.Request, sta
 	if err := r.DecodeBody(d, true); err != nil {
 		return err
 	}
+	r.CountFor("", d.Name)
 	if err := validateCheckCount(d); err != nil {
 		return err
 	}

@@ -46,6 +46,9 @@ func (a *catalogAPI) handleApplyBatch(ctx context.Context, r *httpapi.Request) (
 		if (changes[i].Register == nil) == (changes[i].Deregister == nil) {
 			return nil, errOneChange
 		}
+		if service := changes[i].Register.serviceName(); service != "" {
+			r.CountFor("", service)
+		}
 	}
 	c, err := a.newCaller(ctx, r)
 	if err != nil {

@@ -127,11 +127,26 @@ func (a *catalogAPI) handleRegister(ctx context.Context, r *httpapi.Request) (*h
 	if err := decodeWriteBody(r, &body); err != nil {
 		return nil, err
 	}
+	r.CountFor("", body.serviceName())
 	c, err := a.newCaller(ctx, r)
 	if err != nil {
 		return nil, err
 	}
 	return trueOrErrorResponse(a.authorizeAndRegister(ctx, c, &body))
+}
+
+// serviceName returns the first service that a registration or its checks name, or "". b may be nil.
+func (b *registerBody) serviceName() string {
+	switch {
+	case b == nil:
+	case b.Service != nil:
+		return b.Service.Service
+	case b.Check != nil:
+		return b.Check.ServiceName
+	case len(b.Checks) > 0 && b.Checks[0] != nil:
+		return b.Checks[0].ServiceName
+	}
+	return ""
 }
 
 func (a *catalogAPI) handleDeregister(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {

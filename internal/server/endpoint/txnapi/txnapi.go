@@ -76,6 +76,9 @@ func (a *txnAPI) handleApplyTxn(ctx context.Context, r *httpapi.Request) (*httpa
 		return nil, err
 	}
 	r.SetDecoded(ops)
+	if len(ops) > 0 {
+		r.CountFor(ops[0].Key, "")
+	}
 	auth, err := a.Authz.Resolve(ctx, r.Options.Token)
 	if err != nil {
 		return nil, err
