@@ -54,6 +54,7 @@ func (a *Agent) initACLs(rt *config.Runtime) error {
 		TTL:             rt.ACL.TokenTTL,
 		DownPolicy:      cmp.Or(rt.ACL.DownPolicy, auth.DownExtend),
 		Invalidate:      a.cache.InvalidateTokens,
+		ObserveResolve:  a.metrics.Sample("acl.ResolveToken").Since,
 	}
 	if rt.Server {
 		c.DB, c.Reader = a.server.DB(), a.server.Reader()

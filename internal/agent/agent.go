@@ -59,6 +59,7 @@ type Agent struct {
 	identity     *identity.Store // nil on clients
 	tokens       *auth.Store     // the agent's own tokens
 	metrics      *metrics.Metrics
+	xdsStreams   atomic.Int64 // number of open xDS streams
 	tls          *tlsconf.Store
 	lan          *gossip.Pool
 	wan          *gossip.Pool    // nil on clients and if it is disabled

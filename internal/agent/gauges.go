@@ -11,10 +11,12 @@ import (
 	"github.com/ctl-sh/ctl/internal/cluster/gossip"
 	"github.com/ctl-sh/ctl/internal/server"
 	"github.com/ctl-sh/ctl/internal/server/endpoint/caapi"
+	"github.com/ctl-sh/ctl/internal/state/acl"
 	"github.com/ctl-sh/ctl/internal/state/autopilot"
 	"github.com/ctl-sh/ctl/internal/state/catalog"
 	"github.com/ctl-sh/ctl/internal/state/configentry"
 	"github.com/ctl-sh/ctl/internal/state/kv"
+	"github.com/ctl-sh/ctl/internal/state/peering"
 	"github.com/ctl-sh/ctl/internal/state/session"
 	"github.com/ctl-sh/ctl/internal/state/txn"
 	"github.com/ctl-sh/ctl/internal/util/logging"
@@ -30,6 +32,7 @@ func (a *Agent) runGaugeUpdater(ctx context.Context, ready func()) error {
 	leaf := a.metrics.Gauge("mesh.leaf.expiry")
 	servers, clients := a.metrics.Gauge("members.servers", dc), a.metrics.Gauge("members.clients", dc)
 	expiry := a.metrics.Gauge("agent.tls.cert.expiry")
+	streams := a.metrics.Gauge("xds.server.streams")
 	tick := time.NewTicker(gaugeInterval)
 	defer tick.Stop()
 	for {
@@ -49,6 +52,7 @@ func (a *Agent) runGaugeUpdater(ctx context.Context, ready func()) error {
 		if n, remaining := a.leafCerts.LeafStats(); n > 0 {
 			leaf.Set(remaining.Seconds())
 		}
+		streams.Set(float64(a.xdsStreams.Load()))
 		if a.role.gauges != nil {
 			a.role.gauges.update()
 		}
@@ -67,6 +71,8 @@ type serverGauges struct {
 	metrics *metrics.Metrics
 	log     *slog.Logger
 
+	datacenter                        metrics.Label
+	peers, logAge, peerings           *metrics.Gauge
 	isLeader, applied, last, blocking *metrics.Gauge
 	healthy, tolerance                *metrics.Gauge
 	nodes, instances, keys            *metrics.Gauge
@@ -87,28 +93,32 @@ func (a *Agent) newServerGauges(dc string) *serverGauges {
 		entries[kind] = m.Gauge("state.config_entries", label, metrics.Label{Name: "kind", Value: kind})
 	}
 	return &serverGauges{
-		server:    a.server,
-		tasks:     a.leaderConfig,
-		metrics:   m,
-		log:       a.log,
-		isLeader:  m.Gauge("server.isLeader"),
-		applied:   m.Gauge("raft.applied_index"),
-		last:      m.Gauge("raft.last_index"),
-		blocking:  m.Gauge("rpc.queries_blocking"),
-		queries:   m.Counter("rpc.query"),
-		healthy:   m.Gauge("autopilot.healthy"),
-		tolerance: m.Gauge("autopilot.failure_tolerance"),
-		root:      m.Gauge("mesh.active-root-ca.expiry"),
-		signing:   m.Gauge("mesh.active-signing-ca.expiry"),
-		saved:     m.Gauge("snapshot.last_success"),
-		failed:    m.Gauge("snapshot.last_failure"),
-		size:      m.Gauge("snapshot.size"),
-		duration:  m.Gauge("snapshot.duration"),
-		nodes:     m.Gauge("state.nodes", label),
-		instances: m.Gauge("state.service_instances", label),
-		keys:      m.Gauge("state.kv_entries", label),
-		entries:   entries,
-		sessions:  m.Gauge("session_ttl.active"),
+		server:     a.server,
+		tasks:      a.leaderConfig,
+		metrics:    m,
+		log:        a.log,
+		datacenter: label,
+		peers:      m.Gauge("raft.peers"),
+		logAge:     m.Gauge("raft.leader.oldestLogAge"),
+		peerings:   m.Gauge("state.peerings", label),
+		isLeader:   m.Gauge("server.isLeader"),
+		applied:    m.Gauge("raft.applied_index"),
+		last:       m.Gauge("raft.last_index"),
+		blocking:   m.Gauge("rpc.queries_blocking"),
+		queries:    m.Counter("rpc.query"),
+		healthy:    m.Gauge("autopilot.healthy"),
+		tolerance:  m.Gauge("autopilot.failure_tolerance"),
+		root:       m.Gauge("mesh.active-root-ca.expiry"),
+		signing:    m.Gauge("mesh.active-signing-ca.expiry"),
+		saved:      m.Gauge("snapshot.last_success"),
+		failed:     m.Gauge("snapshot.last_failure"),
+		size:       m.Gauge("snapshot.size"),
+		duration:   m.Gauge("snapshot.duration"),
+		nodes:      m.Gauge("state.nodes", label),
+		instances:  m.Gauge("state.service_instances", label),
+		keys:       m.Gauge("state.kv_entries", label),
+		entries:    entries,
+		sessions:   m.Gauge("session_ttl.active"),
 	}
 }
 
@@ -122,6 +132,13 @@ func (g *serverGauges) update() {
 	g.applied.Set(float64(g.server.AppliedIndex()))
 	g.last.Set(float64(g.server.LastIndex()))
 	g.isLeader.Set(boolToFloat(isLeader))
+	// Raft sets these two only on the leader, and leaves the last value behind.
+	if servers, _, err := g.server.Raft().Configuration(); err == nil {
+		g.peers.Set(float64(len(servers)))
+	}
+	if !isLeader {
+		g.logAge.Set(math.NaN())
+	}
 	g.healthy.Set(math.NaN())
 	g.tolerance.Set(math.NaN())
 	if h, err := g.server.Health(context.Background()); err == nil && h.Leader != "" {
@@ -140,6 +157,7 @@ func (g *serverGauges) update() {
 	objects.addPeerings(g.metrics, tx, isLeader)
 	objects.addDatacenterReplication(g.metrics, g.tasks.replication.Statuses(), time.Now())
 	objects.addKVMirrors(g.metrics, g.tasks.mirrors.States(), time.Now())
+	objects.addCatalogCounts(g.metrics, tx, g.datacenter)
 	g.objects.publishValues(objects)
 	expiring := 0
 	if sessions, _, err := session.List(nil, tx); err == nil && isLeader {
@@ -154,6 +172,7 @@ func (g *serverGauges) update() {
 		catalog.TableNodes:    g.nodes,
 		catalog.TableServices: g.instances,
 		kv.TableEntries:       g.keys,
+		peering.TablePeerings: g.peerings,
 	} {
 		n, err := tx.Len(table)
 		if err != nil {
@@ -206,6 +225,9 @@ func newApplyObserver(m *metrics.Metrics) func(typ uint8, start time.Time) {
 		txn.TypeScopedApply:          m.Sample("txn.apply"),
 		catalog.TypeScopedRegister:   m.Sample("catalog.register"),
 		catalog.TypeScopedDeregister: m.Sample("catalog.deregister"),
+		txn.TypeStrictApply:          m.Sample("txn.apply"),
+		acl.TypeToken:                m.Sample("acl.token.upsert"),
+		acl.TypeDeleteTokens:         m.Sample("acl.token.delete"),
 		autopilot.TypeChange:         m.Sample("autopilot.apply"),
 	}
 	return func(typ uint8, start time.Time) {

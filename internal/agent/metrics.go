@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"os"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/ctl-sh/ctl/internal/agent/metrics"
@@ -53,23 +54,20 @@ func metricSettings(t *config.Telemetry, host string) metrics.Config {
 	return c
 }
 
-// routeMetrics creates a sample for each HTTP route. It implements httpapi.Metrics.
+// routeMetrics creates a sample for each HTTP route on its first request. It implements httpapi.Metrics.
 type routeMetrics struct{ m *metrics.Metrics }
 
 // Route implements httpapi.Metrics.
 func (r routeMetrics) Route(method, path string) httpapi.Observer {
-	return routeObserver{r.m.Sample("api.http", metrics.Label{
-		Name:  "method",
-		Value: method,
-	}, metrics.Label{
-		Name:  "path",
-		Value: path,
-	})}
+	return routeObserver(sync.OnceValue(func() *metrics.Sample {
+		return r.m.Sample("api.http", metrics.Label{Name: "method", Value: method}, metrics.Label{Name: "path", Value: path})
+	}))
 }
 
-type routeObserver struct{ sample *metrics.Sample }
+// routeObserver returns the sample of a route.
+type routeObserver func() *metrics.Sample
 
 // Observe implements httpapi.Observer.
-func (o routeObserver) Observe(_ int, d time.Duration) {
-	o.sample.Observe(float64(d) / float64(time.Millisecond))
+func (sample routeObserver) Observe(_ int, d time.Duration) {
+	sample().Observe(float64(d) / float64(time.Millisecond))
 }

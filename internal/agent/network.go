@@ -41,6 +41,7 @@ func (a *Agent) newGossipPool(c gossip.Config) (*gossip.Pool, error) {
 			return nil, err
 		}
 	}
+	a.metrics.AddGossipPool(c.Kind.String())
 	return gossip.New(c)
 }
 

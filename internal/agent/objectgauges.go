@@ -5,8 +5,10 @@ import (
 	"time"
 
 	"github.com/ctl-sh/ctl/internal/agent/metrics"
+	"github.com/ctl-sh/ctl/internal/api"
 	"github.com/ctl-sh/ctl/internal/api/mirror"
 	"github.com/ctl-sh/ctl/internal/server/endpoint"
+	"github.com/ctl-sh/ctl/internal/state/catalog"
 	"github.com/ctl-sh/ctl/internal/state/peering"
 	"github.com/ctl-sh/ctl/internal/state/store"
 )
@@ -25,6 +27,29 @@ func (o *objectGauges) publishValues(values objectGauges) {
 		gauge.Set(v)
 	}
 	*o = values
+}
+
+// addCatalogCounts adds the number of services, and of mesh instances by kind.
+func (o objectGauges) addCatalogCounts(m *metrics.Metrics, tx *store.Txn, datacenter metrics.Label) {
+	groups, _, err := catalog.ServiceGroups(nil, tx)
+	if err != nil {
+		return
+	}
+	const native = "connect-native"
+	names, instances := map[string]bool{}, map[string]int{}
+	for _, g := range groups {
+		names[g.Name()] = true
+		instances[g.Kind()] += g.Instances
+		if g.ConnectNative() {
+			instances[native] += g.Instances
+		}
+	}
+	o[m.Gauge("state.services", datacenter)] = float64(len(names))
+	for _, kind := range []string{
+		native, api.KindConnectProxy, api.KindMeshGateway, api.KindIngressGateway, api.KindTerminatingGateway, api.KindAPIGateway,
+	} {
+		o[m.Gauge("state.connect_instances", datacenter, metrics.Label{Name: "kind", Value: kind})] = float64(instances[kind])
+	}
 }
 
 // addPeerings adds the gauges of peerings. Only the leader has values for them.

@@ -4,6 +4,7 @@ import (
 	"testing"
 
 	"github.com/ctl-sh/ctl/internal/agent/auth"
+	"github.com/ctl-sh/ctl/internal/agent/metrics"
 	"github.com/ctl-sh/ctl/internal/config"
 )
 
@@ -26,7 +27,7 @@ func TestAnonymousRegistrationDoesNotGetAgentToken(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		a := &Agent{tokens: own}
+		a := &Agent{metrics: metrics.New(metrics.Config{}), tokens: own}
 		if err := a.initACLs(rt); err != nil {
 			t.Fatal(err)
 		}

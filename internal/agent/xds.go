@@ -87,6 +87,7 @@ func (a *Agent) xdsComponents(rt *config.Runtime) []lifecycle.Component {
 			Logger:        log,
 		},
 		AuthorizeToken: a.acls.requireAnyServiceWrite,
+		CountStreams:   func(change int64) { a.xdsStreams.Add(change) },
 		PlainListeners: p.plain,
 		TLSListeners:   secure,
 		TLS:            a.tls.GRPCConfig(),

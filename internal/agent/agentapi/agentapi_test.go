@@ -15,6 +15,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 	"github.com/hashicorp/consul/api"
+	"github.com/prometheus/common/expfmt"
 	"go.uber.org/goleak"
 
 	"github.com/ctl-sh/ctl/internal/agent/agentapi"
@@ -95,7 +96,7 @@ func (fakeMetrics) WriteJSON(w io.Writer) error {
 	return err
 }
 
-func (fakeMetrics) WritePrometheus(w io.Writer) error {
+func (fakeMetrics) WritePrometheus(w io.Writer, _ expfmt.Format) error {
 	_, err := io.WriteString(w, "consul_up 1\n")
 	return err
 }
@@ -286,7 +287,8 @@ func TestLeavingOutlivesTheRequest(t *testing.T) {
 }
 
 func TestMetricsByAccept(t *testing.T) {
-	const text, json = "text/plain; version=0.0.4; charset=utf-8", "application/json"
+	const text, json = "text/plain; version=0.0.4; charset=utf-8; escaping=underscores", "application/json"
+	const protobuf = "application/vnd.google.protobuf; proto=io.prometheus.client.MetricFamily; encoding=delimited"
 	for _, c := range []struct{ name, accept, contentType, body string }{
 		{"none", "", json, metricsJ},
 		{"anything", "*/*", json, metricsJ},
@@ -294,6 +296,7 @@ func TestMetricsByAccept(t *testing.T) {
 		{"any text", "text/plain", json, metricsJ},
 		{"garbage", ";;,/", json, metricsJ},
 		{"text format", "text/plain;version=0.0.4;q=0.5,*/*;q=0.1", text, "consul_up 1\n"},
+		{"protobuf", protobuf, protobuf + "; escaping=underscores", "consul_up 1\n"},
 		{"OpenMetrics", "application/openmetrics-text;version=1.0.0;q=0.6", text, "consul_up 1\n"},
 	} {
 		t.Run(c.name, func(t *testing.T) {

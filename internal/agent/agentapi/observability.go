@@ -7,6 +7,8 @@ import (
 	"mime"
 	"strings"
 
+	"github.com/prometheus/common/expfmt"
+
 	"github.com/ctl-sh/ctl/internal/httpapi"
 	"github.com/ctl-sh/ctl/internal/state/acl/authz"
 	"github.com/ctl-sh/ctl/internal/util/failure"
@@ -17,14 +19,11 @@ import (
 type Metrics interface {
 	// WriteJSON writes the JSON of /v1/agent/metrics.
 	WriteJSON(w io.Writer) error
-	// WritePrometheus writes the Prometheus text format, version 0.0.4.
-	WritePrometheus(w io.Writer) error
+	// WritePrometheus writes the metrics in one of the Prometheus formats.
+	WritePrometheus(w io.Writer, format expfmt.Format) error
 }
 
-const (
-	plainText      = "text/plain; charset=utf-8"
-	prometheusText = "text/plain; version=0.0.4; charset=utf-8"
-)
+const plainText = "text/plain; charset=utf-8"
 
 func (a *API) handleGetMetrics(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
 	if r.Query.Get("format") == "prometheus" || wantsPrometheus(r.Header["Accept"]) {
@@ -34,7 +33,10 @@ func (a *API) handleGetMetrics(ctx context.Context, r *httpapi.Request) (*httpap
 }
 
 func (a *API) handleGetPrometheusMetrics(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
-	return a.authorizeAndRenderMetrics(ctx, r, prometheusText, a.Metrics.WritePrometheus)
+	format := expfmt.Negotiate(r.Header)
+	return a.authorizeAndRenderMetrics(ctx, r, string(format), func(w io.Writer) error {
+		return a.Metrics.WritePrometheus(w, format)
+	})
 }
 
 func (a *API) authorizeAndRenderMetrics(ctx context.Context, r *httpapi.Request, contentType string, write func(io.Writer) error) (*httpapi.Response, error) {
@@ -52,8 +54,7 @@ func (a *API) authorizeAndRenderMetrics(ctx context.Context, r *httpapi.Request,
 	return &httpapi.Response{ContentType: contentType, Raw: body}, nil
 }
 
-// wantsPrometheus reports whether an Accept header requests the text format of Prometheus, as its
-// scraper does.
+// wantsPrometheus reports whether an Accept header requests a Prometheus format, as its scraper does.
 func wantsPrometheus(accept []string) bool {
 	for _, header := range accept {
 		for part := range strings.SplitSeq(header, ",") {
@@ -61,7 +62,8 @@ func wantsPrometheus(accept []string) bool {
 			if err != nil {
 				continue
 			}
-			if kind == "application/openmetrics-text" || kind == "text/plain" && params["version"] == "0.0.4" {
+			if kind == expfmt.OpenMetricsType || kind == expfmt.ProtoType ||
+				kind == "text/plain" && params["version"] == expfmt.TextVersion {
 				return true
 			}
 		}

@@ -68,6 +68,8 @@ type Config struct {
 	// Invalidate, if set, is called when the permissions of some tokens may have changed; changed selects them.
 	// Whatever was read with these tokens must be dropped.
 	Invalidate func(changed func(token string) bool)
+	// ObserveResolve, if set, is called with the start time after each token lookup of Resolve.
+	ObserveResolve func(start time.Time)
 }
 
 func (c *Config) invalidateToken(token string) {
@@ -268,7 +270,11 @@ func (r *Resolver) resolveInPhase(ctx context.Context, token string, phase acl.P
 	if phase == acl.Off {
 		return authz.Open{}.Resolve(ctx, token)
 	}
+	start := time.Now()
 	s, err := r.lookupSubject(ctx, token)
+	if r.cfg.ObserveResolve != nil {
+		r.cfg.ObserveResolve(start)
+	}
 	if phase == acl.Permissive && failure.Is(err, failure.PermissionDenied) {
 		s = &subject{Set: rules.NewSet(nil, false), accessor: "an unknown token"}
 	} else if err != nil {

@@ -27,14 +27,6 @@ func (k Kind) String() string {
 	}
 }
 
-// prometheusType returns the name of the kind in the Prometheus text format.
-func (k Kind) prometheusType() string {
-	if k == SampleKind {
-		return "summary"
-	}
-	return k.String()
-}
-
 // A Definition describes a metric of the table.
 type Definition struct {
 	Name    string // dotted, without the prefix
@@ -59,6 +51,9 @@ func findDefinition(name string) (Definition, bool) {
 	}
 	return definitions[i], true
 }
+
+// networkLabel tells the gossip pools apart; its value is "lan" or "wan".
+var networkLabel = []string{"network"}
 
 // definitions is the table of metrics. The names are Consul's, which dashboards use, or those of the libraries that
 // record them. They never change, which a golden file tests. A metric with labels is exported once it has a series.
@@ -104,6 +99,10 @@ var definitions = []Definition{
 	{Name: "session.apply", Kind: SampleKind, Help: "Time taken to create or destroy sessions."},
 	{Name: "session_ttl.active", Kind: GaugeKind, Help: "Number of active sessions with a TTL. Always 0 on followers."},
 	{Name: "txn.apply", Kind: SampleKind, Help: "Time taken to apply a transaction."},
+	{Name: "acl.ResolveToken", Kind: SampleKind, Help: "Time taken to resolve an ACL token."},
+	{Name: "acl.token.upsert", Kind: SampleKind, Help: "Time taken to create or update an ACL token, except with check-and-set."},
+	{Name: "acl.token.delete", Kind: SampleKind, Help: "Time taken to delete ACL tokens."},
+	{Name: "xds.server.streams", Kind: GaugeKind, Help: "Number of open xDS streams."},
 	{Name: "dns.domain_query", Kind: SampleKind, Help: "Time taken to answer a DNS query for the agent's domain."},
 	{Name: "dns.ptr_query", Kind: SampleKind, Help: "Time taken to answer a reverse DNS query."},
 	{Name: "dns.query", Kind: CounterKind, Help: "Number of DNS queries, by record type.", Labels: []string{"type"}},
@@ -122,6 +121,10 @@ var definitions = []Definition{
 	{Name: "members.clients", Kind: GaugeKind, Help: "Number of client agents that gossip reports as alive.", Labels: []string{"datacenter"}},
 	{Name: "state.nodes", Kind: GaugeKind, Help: "Number of nodes in the catalog.", Labels: []string{"datacenter"}},
 	{Name: "state.service_instances", Kind: GaugeKind, Help: "Number of service instances in the catalog.", Labels: []string{"datacenter"}},
+	{Name: "state.services", Kind: GaugeKind, Help: "Number of distinct service names in the catalog.", Labels: []string{"datacenter"}},
+	{Name: "state.connect_instances", Kind: GaugeKind, Help: "Number of proxies, gateways and mesh-native instances, by kind.", Labels: []string{"datacenter", "kind"}},
+	{Name: "state.config_entries", Kind: GaugeKind, Help: "Number of config entries, by kind.", Labels: []string{"datacenter", "kind"}},
+	{Name: "state.peerings", Kind: GaugeKind, Help: "Number of cluster peerings.", Labels: []string{"datacenter"}},
 	{Name: "state.kv_entries", Kind: GaugeKind, Help: "Number of keys in the KV store.", Labels: []string{"datacenter"}},
 
 	// Certificates.
@@ -137,14 +140,14 @@ var definitions = []Definition{
 	{Name: "raft.verify_leader", Kind: CounterKind, Help: "Number of times this leader verified its leadership."},
 	{Name: "raft.restore", Kind: CounterKind, Help: "Number of snapshot restores started by an operator."},
 	{Name: "raft.commitTime", Kind: SampleKind, Help: "Time taken to commit a write to a quorum of servers."},
-	{Name: "raft.commitNumLogs", Kind: GaugeKind, Help: "Number of log entries in the last commit."},
-	{Name: "raft.applied_index", Kind: GaugeKind, Help: "Index of the last Raft log entry applied on this server."},
-	{Name: "raft.last_index", Kind: GaugeKind, Help: "Index of the last Raft log entry stored on this server."},
-	{Name: "raft.peers", Kind: GaugeKind, Help: "Number of servers in the Raft configuration, as seen by this leader."},
+	{Name: "raft.commitNumLogs", Kind: GaugeKind, Help: "Number of log entries in the last commit.", Unknown: true},
+	{Name: "raft.applied_index", Kind: GaugeKind, Help: "Index of the last Raft log entry applied on this server.", Unknown: true},
+	{Name: "raft.last_index", Kind: GaugeKind, Help: "Index of the last Raft log entry stored on this server.", Unknown: true},
+	{Name: "raft.peers", Kind: GaugeKind, Help: "Number of servers in the Raft configuration, as seen by this server.", Unknown: true},
 	{Name: "raft.leader.lastContact", Kind: SampleKind, Help: "Time since this leader last heard from a follower."},
 	{Name: "raft.leader.dispatchLog", Kind: SampleKind, Help: "Time taken by the leader to write entries to its own log."},
-	{Name: "raft.leader.dispatchNumLogs", Kind: GaugeKind, Help: "Number of entries in the leader's last log write."},
-	{Name: "raft.leader.oldestLogAge", Kind: GaugeKind, Help: "Age of the oldest Raft log entry on this server, in milliseconds."},
+	{Name: "raft.leader.dispatchNumLogs", Kind: GaugeKind, Help: "Number of entries in the leader's last log write.", Unknown: true},
+	{Name: "raft.leader.oldestLogAge", Kind: GaugeKind, Help: "Age of the oldest Raft log entry on this leader, in milliseconds.", Unknown: true},
 	{Name: "raft.state.leader", Kind: CounterKind, Help: "Number of times this server became the leader."},
 	{Name: "raft.state.candidate", Kind: CounterKind, Help: "Number of times this server became a candidate."},
 	{Name: "raft.state.follower", Kind: CounterKind, Help: "Number of times this server became a follower."},
@@ -164,14 +167,12 @@ var definitions = []Definition{
 	{Name: "raft.replication.appendEntries.logs", Kind: CounterKind, Help: "Number of log entries replicated to a follower.", Labels: []string{"peer_id"}},
 	{Name: "raft.replication.heartbeat", Kind: SampleKind, Help: "Time taken by a follower to respond to a heartbeat.", Labels: []string{"peer_id"}},
 	{Name: "raft.replication.installSnapshot", Kind: SampleKind, Help: "Time taken to install a snapshot on a follower.", Labels: []string{"peer_id"}},
-	{Name: "raft.fsm.apply", Kind: SampleKind, Help: "Time taken to apply one log entry."},
 	{Name: "raft.fsm.applyBatch", Kind: SampleKind, Help: "Time taken to apply a batch of log entries."},
 	{Name: "raft.fsm.applyBatchNum", Kind: SampleKind, Help: "Number of log entries in each applied batch."},
 	{Name: "raft.fsm.enqueue", Kind: SampleKind, Help: "Time taken to enqueue a batch of log entries for the state machine."},
-	{Name: "raft.fsm.store_config", Kind: SampleKind, Help: "Time taken to store a Raft configuration change."},
 	{Name: "raft.fsm.snapshot", Kind: SampleKind, Help: "Time taken to capture the state for a snapshot."},
 	{Name: "raft.fsm.restore", Kind: SampleKind, Help: "Time taken to restore the state from a snapshot."},
-	{Name: "raft.fsm.lastRestoreDuration", Kind: GaugeKind, Help: "Duration of the last snapshot restore, in milliseconds."},
+	{Name: "raft.fsm.lastRestoreDuration", Kind: GaugeKind, Help: "Duration of the last snapshot restore, in milliseconds.", Unknown: true},
 	{Name: "raft.snapshot.create", Kind: SampleKind, Help: "Time taken to create a snapshot file."},
 	{Name: "raft.snapshot.persist", Kind: SampleKind, Help: "Time taken to write the state to a snapshot file."},
 	{Name: "raft.snapshot.takeSnapshot", Kind: SampleKind, Help: "Total time spent taking a snapshot."},
@@ -180,41 +181,41 @@ var definitions = []Definition{
 	{Name: "raft.thread.main.saturation", Kind: SampleKind, Help: "Fraction of time (0 to 1) that the Raft main loop is busy."},
 	{Name: "raft.thread.fsm.saturation", Kind: SampleKind, Help: "Fraction of time (0 to 1) that the Raft apply loop is busy."},
 
-	// Gossip, as serf and memberlist name it; with labels if the pool sets any.
-	{Name: "serf.member.join", Kind: CounterKind, Help: "Number of members that joined."},
-	{Name: "serf.member.left", Kind: CounterKind, Help: "Number of members that left."},
-	{Name: "serf.member.failed", Kind: CounterKind, Help: "Number of members that failed."},
-	{Name: "serf.member.update", Kind: CounterKind, Help: "Number of member tag updates."},
-	{Name: "serf.member.flap", Kind: CounterKind, Help: "Number of members that failed and recovered within a minute."},
-	{Name: "serf.events", Kind: CounterKind, Help: "Number of user events received."},
-	{Name: "serf.queries", Kind: CounterKind, Help: "Number of Serf queries received."},
-	{Name: "serf.msgs.received", Kind: SampleKind, Help: "Size of each Serf message received, in bytes."},
-	{Name: "serf.msgs.sent", Kind: SampleKind, Help: "Size of each Serf message sent, in bytes."},
-	{Name: "serf.queue.Intent", Kind: SampleKind, Help: "Number of queued join and leave messages."},
-	{Name: "serf.queue.Event", Kind: SampleKind, Help: "Number of queued user events."},
-	{Name: "serf.queue.Query", Kind: SampleKind, Help: "Number of queued Serf queries."},
+	// Gossip, as serf and memberlist name it.
+	{Name: "serf.member.join", Kind: CounterKind, Help: "Number of members that joined.", Labels: networkLabel},
+	{Name: "serf.member.left", Kind: CounterKind, Help: "Number of members that left.", Labels: networkLabel},
+	{Name: "serf.member.failed", Kind: CounterKind, Help: "Number of members that failed.", Labels: networkLabel},
+	{Name: "serf.member.update", Kind: CounterKind, Help: "Number of member tag updates.", Labels: networkLabel},
+	{Name: "serf.member.flap", Kind: CounterKind, Help: "Number of members that failed and recovered within a minute.", Labels: networkLabel},
+	{Name: "serf.events", Kind: CounterKind, Help: "Number of user events received.", Labels: networkLabel},
+	{Name: "serf.queries", Kind: CounterKind, Help: "Number of Serf queries received.", Labels: networkLabel},
+	{Name: "serf.msgs.received", Kind: SampleKind, Help: "Size of each Serf message received, in bytes.", Labels: networkLabel},
+	{Name: "serf.msgs.sent", Kind: SampleKind, Help: "Size of each Serf message sent, in bytes.", Labels: networkLabel},
+	{Name: "serf.queue.Intent", Kind: SampleKind, Help: "Number of queued join and leave messages.", Labels: networkLabel},
+	{Name: "serf.queue.Event", Kind: SampleKind, Help: "Number of queued user events.", Labels: networkLabel},
+	{Name: "serf.queue.Query", Kind: SampleKind, Help: "Number of queued Serf queries.", Labels: networkLabel},
 	{Name: "serf.coordinate.adjustment-ms", Kind: SampleKind, Help: "Adjustment made to this node's network coordinate after a " +
-		"probe, in milliseconds."},
-	{Name: "serf.coordinate.rejected", Kind: CounterKind, Help: "Number of network coordinates rejected."},
-	{Name: "serf.snapshot.appendLine", Kind: SampleKind, Help: "Time taken to append a member to the Serf snapshot file."},
-	{Name: "serf.snapshot.compact", Kind: SampleKind, Help: "Time taken to compact the Serf snapshot file."},
-	{Name: "memberlist.gossip", Kind: SampleKind, Help: "Time taken by one gossip round."},
-	{Name: "memberlist.probeNode", Kind: SampleKind, Help: "Time taken to probe a member."},
-	{Name: "memberlist.pushPullNode", Kind: SampleKind, Help: "Time taken by a full state sync with a member."},
-	{Name: "memberlist.udp.sent", Kind: CounterKind, Help: "Bytes of gossip sent over UDP."},
-	{Name: "memberlist.udp.received", Kind: CounterKind, Help: "Bytes of gossip received over UDP."},
-	{Name: "memberlist.tcp.accept", Kind: CounterKind, Help: "Number of gossip TCP connections accepted."},
-	{Name: "memberlist.tcp.connect", Kind: CounterKind, Help: "Number of gossip TCP connections opened."},
-	{Name: "memberlist.tcp.sent", Kind: CounterKind, Help: "Bytes of gossip sent over TCP."},
-	{Name: "memberlist.msg.alive", Kind: CounterKind, Help: "Number of messages reporting a member as alive."},
-	{Name: "memberlist.msg.suspect", Kind: CounterKind, Help: "Number of messages reporting a member as suspect."},
-	{Name: "memberlist.msg.dead", Kind: CounterKind, Help: "Number of messages reporting a member as failed."},
-	{Name: "memberlist.degraded.probe", Kind: CounterKind, Help: "Number of probes whose timeout was extended because this node is degraded."},
+		"probe, in milliseconds.", Labels: networkLabel},
+	{Name: "serf.coordinate.rejected", Kind: CounterKind, Help: "Number of network coordinates rejected.", Labels: networkLabel},
+	{Name: "serf.snapshot.appendLine", Kind: SampleKind, Help: "Time taken to append a member to the Serf snapshot file.", Labels: networkLabel},
+	{Name: "serf.snapshot.compact", Kind: SampleKind, Help: "Time taken to compact the Serf snapshot file.", Labels: networkLabel},
+	{Name: "memberlist.gossip", Kind: SampleKind, Help: "Time taken by one gossip round.", Labels: networkLabel},
+	{Name: "memberlist.probeNode", Kind: SampleKind, Help: "Time taken to probe a member.", Labels: networkLabel},
+	{Name: "memberlist.pushPullNode", Kind: SampleKind, Help: "Time taken by a full state sync with a member.", Labels: networkLabel},
+	{Name: "memberlist.udp.sent", Kind: CounterKind, Help: "Bytes of gossip sent over UDP.", Labels: networkLabel},
+	{Name: "memberlist.udp.received", Kind: CounterKind, Help: "Bytes of gossip received over UDP.", Labels: networkLabel},
+	{Name: "memberlist.tcp.accept", Kind: CounterKind, Help: "Number of gossip TCP connections accepted.", Labels: networkLabel},
+	{Name: "memberlist.tcp.connect", Kind: CounterKind, Help: "Number of gossip TCP connections opened.", Labels: networkLabel},
+	{Name: "memberlist.tcp.sent", Kind: CounterKind, Help: "Bytes of gossip sent over TCP.", Labels: networkLabel},
+	{Name: "memberlist.msg.alive", Kind: CounterKind, Help: "Number of messages reporting a member as alive.", Labels: networkLabel},
+	{Name: "memberlist.msg.suspect", Kind: CounterKind, Help: "Number of messages reporting a member as suspect.", Labels: networkLabel},
+	{Name: "memberlist.msg.dead", Kind: CounterKind, Help: "Number of messages reporting a member as failed.", Labels: networkLabel},
+	{Name: "memberlist.degraded.probe", Kind: CounterKind, Help: "Number of probes whose timeout was extended because this node is degraded.", Labels: networkLabel},
 	{Name: "memberlist.degraded.timeout", Kind: CounterKind, Help: "Number of times a suspect member's timeout was extended " +
-		"because too few members confirmed the failure."},
-	{Name: "memberlist.health.score", Kind: GaugeKind, Help: "This node's assessment of its own health. 0 is healthy; higher is worse."},
-	{Name: "memberlist.queue.broadcasts", Kind: SampleKind, Help: "Number of queued gossip messages."},
-	{Name: "memberlist.size.local", Kind: GaugeKind, Help: "Size of this node's state in a full state sync, in bytes."},
-	{Name: "memberlist.size.remote", Kind: SampleKind, Help: "Size of a remote member's state in a full state sync, in bytes."},
-	{Name: "memberlist.node.instances", Kind: GaugeKind, Help: "Number of members, by state.", Labels: []string{"node_state"}},
+		"because too few members confirmed the failure.", Labels: networkLabel},
+	{Name: "memberlist.health.score", Kind: GaugeKind, Help: "This node's assessment of its own health. 0 is healthy; higher is worse.", Labels: networkLabel},
+	{Name: "memberlist.queue.broadcasts", Kind: SampleKind, Help: "Number of queued gossip messages.", Labels: networkLabel},
+	{Name: "memberlist.size.local", Kind: GaugeKind, Help: "Size of this node's state in a full state sync, in bytes.", Labels: networkLabel, Unknown: true},
+	{Name: "memberlist.size.remote", Kind: SampleKind, Help: "Size of a remote member's state in a full state sync, in bytes.", Labels: networkLabel},
+	{Name: "memberlist.node.instances", Kind: GaugeKind, Help: "Number of members, by state.", Labels: []string{"network", "node_state"}},
 }

@@ -1,4 +1,4 @@
-// Package metrics records the agent's metrics and exports them in the Prometheus text format, as the JSON of
+// Package metrics records the agent's metrics and exports them in the Prometheus formats, as the JSON of
 // /v1/agent/metrics, and as lines for statsd servers.
 //
 // It is not for logs or traces. Invariants:
@@ -9,8 +9,8 @@
 //   - Series never expire, and their number is limited.
 //   - Metrics in the table without labels are exported from the start.
 //
-// prometheus/client_golang is not used: both formats are written from the same atomic variables, so every value is
-// counted only once. The tests parse the text with the Prometheus parser.
+// All outputs read the same atomic variables, so every value is counted only once. Prometheus's client library collects
+// them at each scrape, from a registry that belongs to one Metrics, and encodes them.
 //
 // Names and formats follow the public description of Consul's telemetry, with two differences: the Prometheus format is
 // always available and its names never contain the host, because Prometheus adds the instance label; and summaries are
@@ -21,11 +21,14 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
+	"maps"
 	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
 )
 
 // Interval is the length of the intervals that the JSON describes.
@@ -39,7 +42,8 @@ const (
 	// together in a series whose label values are all "other".
 	maxSeries = 500
 	// maxUndeclaredMetrics is the maximum number of metrics that are not in the table. Serf creates names
-	// from user events, which any client may send. Further metrics are not exported.
+	// from user events, which any client may send. Further metrics are not exported. Gauges are exempt: only the agent
+	// names them, and alerts depend on them.
 	maxUndeclaredMetrics = 500
 )
 
@@ -66,6 +70,7 @@ type Label struct{ Name, Value string }
 type Metrics struct {
 	prefix, hostname string
 	senders          []*sinkSender
+	registry         *prometheus.Registry
 	filter           atomic.Pointer[Filter]
 	interval         atomic.Uint32 // number of the current interval
 
@@ -89,11 +94,10 @@ type family struct {
 // series is a metric with one combination of labels. Exactly one of counter, gauge and sample is set; Metrics.discard
 // has all of them.
 type series struct {
-	labels      []Label // sorted by name
-	placeholder bool    // created from the table, before its first use
-	counter     *Counter
-	gauge       *Gauge
-	sample      *Sample
+	labels  []Label // sorted by name
+	counter *Counter
+	gauge   *Gauge
+	sample  *Sample
 }
 
 // New returns a set with a series for every metric of the table without labels. It starts no
@@ -104,6 +108,7 @@ func New(c Config) *Metrics {
 	}
 	m := &Metrics{prefix: c.Prefix, hostname: c.Hostname, families: map[string]*family{}}
 	m.SetFilter(c.Filter)
+	m.registry = newRegistry(m)
 	m.intervalStart = time.Now().Truncate(Interval)
 	m.discard = series{counter: newCounter(&m.interval), gauge: new(Gauge), sample: newSample(&m.interval)}
 	for _, s := range c.Sinks {
@@ -112,11 +117,21 @@ func New(c Config) *Metrics {
 	for _, d := range definitions {
 		f := m.getOrCreateFamily(d.Name, d.Kind)
 		if len(d.Labels) == 0 {
-			f.addSeries(m, nil).placeholder = true
+			f.addSeries(m, nil)
 		}
 	}
 	m.dropped = m.Counter("telemetry.refused")
 	return m
+}
+
+// AddGossipPool creates the series of all gossip metrics that have no label other than network, so that a counter
+// exists before its first increase.
+func (m *Metrics) AddGossipPool(network string) {
+	for _, d := range definitions {
+		if slices.Equal(d.Labels, networkLabel) {
+			m.mustGetOrCreateSeries(d.Name, d.Kind, []Label{{networkLabel[0], network}})
+		}
+	}
 }
 
 // SetFilter replaces the filter for later exports.
@@ -245,7 +260,7 @@ func (m *Metrics) getOrCreateFamily(name string, k Kind) *family {
 	}
 	def, ok := findDefinition(name)
 	if !ok {
-		if m.undeclared >= maxUndeclaredMetrics {
+		if m.undeclared >= maxUndeclaredMetrics && k != GaugeKind {
 			return nil
 		}
 		m.undeclared++
@@ -270,12 +285,15 @@ func (f *family) addSeries(m *Metrics, labels []Label) *series {
 	return s
 }
 
-// normalizeLabels returns a sorted copy of labels. If a name is repeated, the last label wins.
+// normalizeLabels returns a sorted copy of labels, with valid UTF-8. If a name is repeated, the last label wins.
 func normalizeLabels(labels []Label) []Label {
 	if len(labels) == 0 {
 		return nil
 	}
 	out := slices.Clone(labels)
+	for i := range out {
+		out[i].Value = strings.ToValidUTF8(out[i].Value, "\uFFFD")
+	}
 	slices.Reverse(out)
 	slices.SortStableFunc(out, func(a, b Label) int { return strings.Compare(a.Name, b.Name) })
 	return slices.CompactFunc(out, func(a, b Label) bool { return a.Name == b.Name })
@@ -304,47 +322,14 @@ func (m *Metrics) forEachExported(fn func(exportedFamily)) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	filter := m.filter.Load()
-	names := make([]string, 0, len(m.families))
-	for name := range m.families {
-		names = append(names, name)
-	}
-	slices.Sort(names)
-	for _, name := range names {
-		f := m.families[name]
-		if !filter.allows(m.prefix + "." + f.def.Name) {
+	for _, name := range slices.Sorted(maps.Keys(m.families)) {
+		f := exportedFamily{family: m.families[name]}
+		if len(f.series) == 0 || !filter.allows(m.prefix+"."+f.def.Name) {
 			continue
 		}
-		if list := f.exportedSeries(); len(list) > 0 {
-			fn(exportedFamily{f, list})
+		for _, key := range slices.Sorted(maps.Keys(f.series)) {
+			f.list = append(f.list, f.series[key])
 		}
-	}
-}
-
-// exportedSeries returns the series, ordered by their labels. An unused placeholder is only included while there is no
-// series with labels.
-func (f *family) exportedSeries() []*series {
-	keys := make([]string, 0, len(f.series))
-	for k, s := range f.series {
-		if s.placeholder && len(f.series) > 1 && s.isUnused() {
-			continue
-		}
-		keys = append(keys, k)
-	}
-	slices.Sort(keys)
-	list := make([]*series, len(keys))
-	for i, k := range keys {
-		list[i] = f.series[k]
-	}
-	return list
-}
-
-func (s *series) isUnused() bool {
-	switch {
-	case s.counter != nil:
-		return s.counter.Total() == 0
-	case s.sample != nil:
-		return s.sample.stats.count.Load() == 0
-	default:
-		return !s.gauge.set.Load()
+		fn(f)
 	}
 }

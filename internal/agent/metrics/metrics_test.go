@@ -14,6 +14,7 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+	"unicode/utf8"
 
 	gometrics "github.com/hashicorp/go-metrics"
 
@@ -23,9 +24,12 @@ import (
 	"github.com/prometheus/common/expfmt"
 	"github.com/prometheus/common/model"
 	"go.uber.org/goleak"
+	"pgregory.net/rapid"
 )
 
 var update = flag.Bool("update", false, "rewrite goldens")
+
+var textFormat = expfmt.NewFormat(expfmt.TypeTextPlain)
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
@@ -33,7 +37,7 @@ func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 func parseExport(t *testing.T, m *Metrics) map[string]*dto.MetricFamily {
 	t.Helper()
 	var b bytes.Buffer
-	if err := m.WritePrometheus(&b); err != nil {
+	if err := m.WritePrometheus(&b, textFormat); err != nil {
 		t.Fatal(err)
 	}
 	p := expfmt.NewTextParser(model.LegacyValidation)
@@ -47,7 +51,7 @@ func parseExport(t *testing.T, m *Metrics) map[string]*dto.MetricFamily {
 // exportLinesFor returns the lines about one metric.
 func exportLinesFor(m *Metrics, name string) string {
 	var b bytes.Buffer
-	_ = m.WritePrometheus(&b)
+	_ = m.WritePrometheus(&b, textFormat)
 	var out strings.Builder
 	for line := range strings.Lines(b.String()) {
 		if strings.HasPrefix(strings.TrimPrefix(strings.TrimPrefix(line, "# HELP "), "# TYPE "), name) {
@@ -108,7 +112,7 @@ func TestTextIsWellFormed(t *testing.T) {
 	m.Gauge("undeclared.inf").Set(math.Inf(-1))
 	m.Sample("raft.commitTime").Observe(12.5)
 	var b bytes.Buffer
-	if err := m.WritePrometheus(&b); err != nil {
+	if err := m.WritePrometheus(&b, textFormat); err != nil {
 		t.Fatal(err)
 	}
 	problems, err := promlint.New(&b).Lint()
@@ -413,24 +417,42 @@ func TestFilter(t *testing.T) {
 	}
 	m := New(Config{})
 	m.SetFilter(mustFilter(t, []string{"+consul.raft.appl"}, false))
-	if got := parseExport(t, m); len(got) != 2 { // raft.apply and raft.applied_index
-		t.Errorf("%d metrics, want 2", len(got))
+	if got := exportLinesFor(m, "consul_"); strings.Count(got, "# TYPE") != 2 {
+		t.Errorf("got %q, want only raft.apply and raft.applied_index", got)
 	}
 }
 
-func TestPlaceholderIsHiddenByLabeledSeries(t *testing.T) {
+func TestGossipSeriesExistForEachPool(t *testing.T) {
 	m := New(Config{})
-	if got := exportLinesFor(m, "consul_serf_member_join "); !strings.Contains(got, "consul_serf_member_join 0\n") {
-		t.Errorf("before: %q", got)
+	m.AddGossipPool("lan")
+	m.AddGossipPool("wan")
+	newBridge(m).IncrCounterWithLabels([]string{"serf", "member", "join"}, 1, []gometrics.Label{{Name: "network", Value: "wan"}})
+	want := "consul_serf_member_join{network=\"lan\"} 0\nconsul_serf_member_join{network=\"wan\"} 1\n"
+	if got := exportLinesFor(m, "consul_serf_member_join"); !strings.HasSuffix(got, "counter\n"+want) {
+		t.Errorf("got %q, want %q", got, want)
 	}
-	m.Counter("serf.member.join", Label{"network", "lan"}).Inc()
-	if got := exportLinesFor(m, "consul_serf_member_join"); strings.Contains(got, "join 0") || !strings.Contains(got, `join{network="lan"} 1`) {
-		t.Errorf("after: %q", got)
-	}
-	m.Counter("serf.member.join").Inc()
-	if got := exportLinesFor(m, "consul_serf_member_join"); !strings.Contains(got, "join 1\n") {
-		t.Errorf("after a value without labels: %q", got)
-	}
+}
+
+// TestAnyNameCanBeScraped covers the names that clients choose: those of user events, peers and KV prefixes.
+func TestAnyNameCanBeScraped(t *testing.T) {
+	pieces := rapid.SampledFrom([]string{"a", ".", "_", "_count", "\xff", "\xfe", "\n", `"`, `\`, "é", " ", "{"})
+	rapid.Check(t, func(rt *rapid.T) {
+		m := New(Config{Filter: mustFilter(t, []string{"+consul.serf.events", "+consul.peering"}, false)})
+		b := newBridge(m)
+		for _, parts := range rapid.SliceOf(rapid.SliceOfN(pieces, 0, 3)).Draw(rt, "names") {
+			name := strings.Join(parts, "")
+			b.IncrCounter([]string{"serf", "events", name}, 1)
+			m.Gauge("peering.healthy", Label{"peer_name", name}).Set(1)
+		}
+		var text bytes.Buffer
+		if err := m.WritePrometheus(&text, textFormat); err != nil || !utf8.Valid(text.Bytes()) {
+			rt.Fatalf("error %v, text %q", err, &text)
+		}
+		p := expfmt.NewTextParser(model.LegacyValidation)
+		if _, err := p.TextToMetricFamilies(&text); err != nil {
+			rt.Fatal(err)
+		}
+	})
 }
 
 func TestNumberOfSeriesIsBounded(t *testing.T) {
@@ -452,6 +474,10 @@ func TestNumberOfSeriesIsBounded(t *testing.T) {
 	}
 	if got := len(m.families) - before; got != maxUndeclaredMetrics {
 		t.Errorf("%d new metrics, want %d", got, maxUndeclaredMetrics)
+	}
+	m.Gauge("leader.replication.acl-tokens.lag").Set(7)
+	if exportLinesFor(m, "consul_leader_replication_acl_tokens_lag 7") == "" {
+		t.Error("made-up counters crowded out a gauge")
 	}
 	if m.dropped.Total() == 0 {
 		t.Error("nothing says that series were refused")
@@ -515,7 +541,7 @@ func TestConcurrentUse(t *testing.T) {
 			}
 			at = at.Add(Interval)
 			m.rotateInterval(at)
-			_ = m.WritePrometheus(io.Discard)
+			_ = m.WritePrometheus(io.Discard, textFormat)
 			m.Snapshot()
 		}
 	})
@@ -573,7 +599,7 @@ func BenchmarkExport(b *testing.B) {
 	b.Run("prometheus", func(b *testing.B) {
 		b.ReportAllocs()
 		for b.Loop() {
-			_ = m.WritePrometheus(io.Discard)
+			_ = m.WritePrometheus(io.Discard, textFormat)
 		}
 	})
 	b.Run("snapshot", func(b *testing.B) {

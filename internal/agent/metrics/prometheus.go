@@ -1,106 +1,77 @@
 package metrics
 
 import (
+	"cmp"
+	"fmt"
 	"io"
-	"math"
-	"slices"
-	"strconv"
-	"strings"
+
+	"github.com/prometheus/client_golang/prometheus"
+	"github.com/prometheus/client_golang/prometheus/collectors"
+	"github.com/prometheus/common/expfmt"
+	"github.com/prometheus/common/model"
 )
+
+// newRegistry returns a registry with the series of m and the standard go_* and process_* metrics.
+func newRegistry(m *Metrics) *prometheus.Registry {
+	r := prometheus.NewRegistry()
+	r.MustRegister(collector{m},
+		collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
+	return r
+}
+
+// WritePrometheus writes all metrics in format, sorted by name. It holds no lock while writing. The prefix and the
+// filter do not apply to go_* and process_*.
+func (m *Metrics) WritePrometheus(w io.Writer, format expfmt.Format) error {
+	families, err := m.registry.Gather()
+	if err != nil {
+		return fmt.Errorf("gather metrics: %w", err)
+	}
+	encoder := expfmt.NewEncoder(w, format)
+	for _, f := range families {
+		if err := encoder.Encode(f); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// collector reads the series of a Metrics when they are scraped.
+type collector struct{ m *Metrics }
+
+// Describe implements prometheus.Collector. It describes nothing, because libraries add metrics at run time.
+func (collector) Describe(chan<- *prometheus.Desc) {}
+
+// Collect implements prometheus.Collector.
+func (c collector) Collect(out chan<- prometheus.Metric) {
+	c.m.forEachExported(func(f exportedFamily) {
+		for _, s := range f.list {
+			desc := prometheus.NewDesc(f.promName, cmp.Or(f.def.Help, f.promName), nil, labelMap(s.labels))
+			metric, err := s.toPrometheus(desc)
+			if err != nil {
+				metric = prometheus.NewInvalidMetric(desc, err)
+			}
+			out <- metric
+		}
+	})
+}
 
 // summaryQuantiles are the quantiles that Consul's dashboards query.
 var summaryQuantiles = []float64{0.5, 0.9, 0.99}
 
-// WritePrometheus writes all metrics in the Prometheus text format, version 0.0.4, sorted by name. It fails only if w
-// does, and holds no lock while writing.
-func (m *Metrics) WritePrometheus(w io.Writer) error {
-	b := make([]byte, 0, 32<<10)
-	m.forEachExported(func(f exportedFamily) { b = f.appendPrometheusText(b) })
-	_, err := w.Write(b)
-	return err
-}
-
-func (f exportedFamily) appendPrometheusText(b []byte) []byte {
-	help := f.def.Help
-	if help == "" {
-		help = f.def.Name
+func (s *series) toPrometheus(desc *prometheus.Desc) (prometheus.Metric, error) {
+	switch {
+	case s.counter != nil:
+		return prometheus.NewConstMetric(desc, prometheus.CounterValue, s.counter.Total())
+	case s.gauge != nil:
+		return prometheus.NewConstMetric(desc, prometheus.GaugeValue, s.gauge.Value())
 	}
-	b = append(append(append(b, "# HELP "...), f.promName...), ' ')
-	b = append(append(b, helpEscapes.Replace(help)...), '\n')
-	b = append(append(append(b, "# TYPE "...), f.promName...), ' ')
-	b = append(append(b, f.def.Kind.prometheusType()...), '\n')
-	for _, s := range f.list {
-		switch f.def.Kind {
-		case CounterKind:
-			b = appendPrometheusLine(b, f.promName, "", s.labels, s.counter.Total())
-		case GaugeKind:
-			b = appendPrometheusLine(b, f.promName, "", s.labels, s.gauge.Value())
-		case SampleKind:
-			b = s.appendSummary(b, f.promName)
-		}
-	}
-	return b
-}
-
-func (s *series) appendSummary(b []byte, name string) []byte {
-	labels := append(slices.Clip(s.labels), Label{Name: "quantile"})
+	quantiles := map[float64]float64{}
 	for i, v := range s.sample.recentQuantiles(summaryQuantiles) {
-		labels[len(labels)-1].Value = strconv.FormatFloat(summaryQuantiles[i], 'g', -1, 64)
-		b = appendPrometheusLine(b, name, "", labels, v)
+		quantiles[summaryQuantiles[i]] = v
 	}
 	all := s.sample.stats.currentTotals()
-	b = appendPrometheusLine(b, name, "_sum", s.labels, all.sum)
-	return appendPrometheusLine(b, name, "_count", s.labels, float64(all.count))
+	return prometheus.NewConstSummary(desc, all.count, all.sum, quantiles)
 }
 
-func appendPrometheusLine(b []byte, name, suffix string, labels []Label, v float64) []byte {
-	b = append(append(b, name...), suffix...)
-	for i, l := range labels {
-		if i == 0 {
-			b = append(b, '{')
-		} else {
-			b = append(b, ',')
-		}
-		b = append(append(b, prometheusLabelName(l.Name)...), '=', '"')
-		b = append(append(b, labelEscapes.Replace(l.Value)...), '"')
-	}
-	if len(labels) > 0 {
-		b = append(b, '}')
-	}
-	b = append(b, ' ')
-	switch {
-	case math.IsInf(v, 0): // only gauges: the other kinds ignore infinite values
-		b = strconv.AppendFloat(b, v, 'g', -1, 64)
-	case v == math.Trunc(v) && math.Abs(v) < 1e15: // counts without exponent
-		b = strconv.AppendInt(b, int64(v), 10)
-	default:
-		b = strconv.AppendFloat(b, v, 'g', -1, 64)
-	}
-	return append(b, '\n')
-}
-
-var (
-	helpEscapes  = strings.NewReplacer(`\`, `\\`, "\n", `\n`)
-	labelEscapes = strings.NewReplacer(`\`, `\\`, "\n", `\n`, `"`, `\"`)
-)
-
-// prometheusName converts a dotted name to a valid Prometheus metric name.
-func prometheusName(name string) string { return sanitizePrometheusName(name, true) }
-
-// prometheusLabelName is like prometheusName for labels, which cannot contain a colon.
-func prometheusLabelName(name string) string { return sanitizePrometheusName(name, false) }
-
-func sanitizePrometheusName(name string, allowColon bool) string {
-	out := strings.Map(func(r rune) rune {
-		switch {
-		case r >= 'a' && r <= 'z', r >= 'A' && r <= 'Z', r >= '0' && r <= '9', r == '_', r == ':' && allowColon:
-			return r
-		default:
-			return '_'
-		}
-	}, name)
-	if out == "" || out[0] >= '0' && out[0] <= '9' {
-		return "_" + out
-	}
-	return out
-}
+// prometheusName converts a dotted name to a metric name that every version of Prometheus accepts.
+func prometheusName(name string) string { return model.EscapeName(name, model.UnderscoreEscaping) }

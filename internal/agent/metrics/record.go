@@ -66,7 +66,6 @@ func (c *Counter) intervalAggregate(complete bool) aggregate {
 // called concurrently, and never block or allocate.
 type Gauge struct {
 	value atomicFloat
-	set   atomic.Bool
 }
 
 // newGauge returns a gauge with the value 0, or NaN if the value is unknown at the start.
@@ -79,12 +78,7 @@ func newGauge(startAsNaN bool) *Gauge {
 }
 
 // Set replaces the value. NaN means that it is unknown; the JSON omits it.
-func (g *Gauge) Set(v float64) {
-	g.value.store(v)
-	if !g.set.Load() {
-		g.set.Store(true)
-	}
-}
+func (g *Gauge) Set(v float64) { g.value.store(v) }
 
 // Value returns the value.
 func (g *Gauge) Value() float64 { return g.value.load() }

@@ -11,6 +11,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/hashicorp/go-metrics"
 	"github.com/hashicorp/memberlist"
 	"github.com/hashicorp/serf/serf"
 
@@ -161,6 +162,7 @@ func (p *Pool) openTransportAndSerf() (*runningSerf, error) {
 		VerifyIncoming: p.cfg.VerifyIncoming,
 		Logger:         p.log,
 		LibraryLog:     logger,
+		MetricLabels:   p.metricLabels(),
 	})
 	if err != nil {
 		return nil, err
@@ -197,10 +199,16 @@ func (p *Pool) startSerf(c *serf.Config) (*serf.Serf, error) {
 		"start %s gossip: this agent's address or tags are not allowed in the pool; check that its address is within `serf_%s_allowed_cidrs`", p.cfg.Kind, p.cfg.Kind), s.Shutdown())
 }
 
+// metricLabels returns the labels that tell the metrics of the two pools apart.
+func (p *Pool) metricLabels() []metrics.Label {
+	return []metrics.Label{{Name: "network", Value: p.cfg.Kind.String()}}
+}
+
 func (p *Pool) serfConfig() *serf.Config {
 	c := serf.DefaultConfig()
 	c.NodeName = p.members.self
 	c.Tags = p.tags.get()
+	c.MetricLabels = p.metricLabels()
 	c.EventCh = p.events
 	c.LeavePropagateDelay = p.cfg.LeavePropagateDelay
 	c.ReconnectTimeout = p.cfg.ReconnectTimeout

@@ -61,6 +61,8 @@ type Config struct {
 	// AuthorizeToken returns an error if a token cannot get resources for any client. The stream is then closed before
 	// its first request is read. nil admits all streams.
 	AuthorizeToken func(ctx context.Context, token string) error
+	// CountStreams, if set, is called with 1 when an authorized stream opens, and with -1 when it closes.
+	CountStreams func(change int64)
 	// PlainListeners serve plaintext and TLSListeners serve TLS. The server closes them.
 	PlainListeners, TLSListeners []net.Listener
 	// TLS is required with TLSListeners.
@@ -197,6 +199,10 @@ func (s *Server) serveStream(ctx context.Context, d *streamState, receive func()
 			"a separate token for each service", maxStreamsPerToken)
 	}
 	defer s.byToken.Release(secret, 1)
+	if s.c.CountStreams != nil {
+		s.c.CountStreams(1)
+		defer s.c.CountStreams(-1)
+	}
 	node, first, err := receive()
 	if err != nil {
 		return err

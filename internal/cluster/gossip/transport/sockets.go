@@ -23,9 +23,10 @@ type socketCarrier struct {
 
 func listenSockets(cfg Config) (Carrier, error) {
 	t, err := memberlist.NewNetTransport(&memberlist.NetTransportConfig{
-		BindAddrs: []string{cfg.BindAddr},
-		BindPort:  cfg.BindPort,
-		Logger:    cfg.LibraryLog,
+		BindAddrs:    []string{cfg.BindAddr},
+		BindPort:     cfg.BindPort,
+		Logger:       cfg.LibraryLog,
+		MetricLabels: cfg.MetricLabels,
 	})
 	if err != nil {
 		return nil, explainListenError(cfg, err)

@@ -21,6 +21,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/hashicorp/go-metrics"
 	"github.com/hashicorp/memberlist"
 
 	"github.com/ctl-sh/ctl/internal/util/logging"
@@ -47,6 +48,8 @@ type Config struct {
 	// Keyring and VerifyIncoming must be those of memberlist. Keyring is nil without encryption.
 	Keyring        *memberlist.Keyring
 	VerifyIncoming bool
+	// MetricLabels are the labels of the metrics that the sockets record.
+	MetricLabels []metrics.Label
 	// Logger receives the log of this package, LibraryLog that of memberlist.
 	Logger     *slog.Logger
 	LibraryLog *log.Logger
