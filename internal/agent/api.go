@@ -9,6 +9,7 @@ import (
 
 	"github.com/ctl-sh/ctl/internal/agent/agentapi"
 	"github.com/ctl-sh/ctl/internal/agent/agentapi/connectapi"
+	"github.com/ctl-sh/ctl/internal/agent/agentapi/exporterapi"
 	"github.com/ctl-sh/ctl/internal/agent/agentapi/verdictapi"
 	"github.com/ctl-sh/ctl/internal/cluster/gossip"
 	"github.com/ctl-sh/ctl/internal/httpapi"
@@ -59,6 +60,12 @@ func (a *Agent) agentRoutes() []httpapi.Route {
 	return slices.Concat(
 		api.Routes(),
 		verdicts.Routes(),
+		exporterapi.Routes(exporterapi.Config{
+			Authz:      a.acls,
+			Self:       a.apiWithCallerToken(),
+			Datacenter: rt.Datacenter,
+			Members:    apiAdapter{a.ref}.Members,
+		}),
 		certificates.Routes(),
 		names.Routes(),
 		a.services.events.Routes(),

@@ -7,6 +7,7 @@ import (
 	"github.com/ctl-sh/ctl/internal/agent/agentapi"
 	"github.com/ctl-sh/ctl/internal/agent/agentapi/connectapi"
 	"github.com/ctl-sh/ctl/internal/agent/agentapi/eventapi"
+	"github.com/ctl-sh/ctl/internal/agent/agentapi/exporterapi"
 	"github.com/ctl-sh/ctl/internal/agent/agentapi/serviceapi"
 	"github.com/ctl-sh/ctl/internal/agent/agentapi/verdictapi"
 	"github.com/ctl-sh/ctl/internal/agent/auth"
@@ -46,6 +47,7 @@ func Routes() []httpapi.Route {
 		openapi.Routes(),
 		(*delegation.Issuer)(nil).Routes(),
 		(&verdictapi.API{}).Routes(),
+		exporterapi.Routes(exporterapi.Config{}),
 		replication.New(replication.Config{}).Routes(),
 	)
 }

@@ -22,6 +22,7 @@ import (
 	"context"
 	"net/http"
 
+	"github.com/ctl-sh/ctl/internal/api"
 	"github.com/ctl-sh/ctl/internal/httpapi"
 	"github.com/ctl-sh/ctl/internal/httpapi/bodycache"
 	"github.com/ctl-sh/ctl/internal/server/endpoint"
@@ -109,6 +110,7 @@ func (a *catalogAPI) routes() []httpapi.Route {
 		httpapi.Route{Method: http.MethodGet, Pattern: "/v1/ctl/mesh-gateways", Where: httpapi.Server, Consistency: true, Discovery: true, Handle: a.handleGetMeshGatewayHealth},
 		httpapi.Route{Method: http.MethodGet, Pattern: "/v1/ctl/services", Where: httpapi.Server, Consistency: true, Discovery: true, Handle: a.handleListServiceSummaries},
 		httpapi.Route{Method: http.MethodGet, Pattern: "/v1/ctl/health", Where: httpapi.Server, Consistency: true, Discovery: true, Handle: a.handleGetCatalogHealth},
+		httpapi.Route{Method: http.MethodGet, Pattern: api.HealthExportPath, Where: httpapi.Server, Internal: true, ClientAgents: true, Handle: a.handleExportHealth},
 		httpapi.Route{Method: http.MethodGet, Pattern: "/v1/ctl/address", Where: httpapi.Server, Handle: a.handleGetAddressOwner},
 		httpapi.Route{Method: http.MethodGet, Pattern: "/v1/ctl/visibility", Where: httpapi.Server, Handle: a.handleGetACLVisibility},
 		httpapi.Route{Method: http.MethodGet, Pattern: "/v1/ctl/critical", Where: httpapi.Server, Handle: a.handleListCriticalChecks},
