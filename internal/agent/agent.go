@@ -14,6 +14,7 @@ import (
 	"github.com/ctl-sh/ctl/internal/agent/dnsserver"
 	"github.com/ctl-sh/ctl/internal/agent/leafcert"
 	"github.com/ctl-sh/ctl/internal/agent/metrics"
+	"github.com/ctl-sh/ctl/internal/agent/throttle"
 	"github.com/ctl-sh/ctl/internal/agent/usage"
 	"github.com/ctl-sh/ctl/internal/cluster/gossip"
 	"github.com/ctl-sh/ctl/internal/cluster/identity"
@@ -83,6 +84,7 @@ type Agent struct {
 	watches      *watchRunner
 	auditLog     *audit.Log // nil if it is disabled
 	limits       *requestLimits
+	callerLimits *throttle.Limiter
 	mux          *httpapi.Mux
 	http         *httpserver.Server
 

@@ -21,6 +21,7 @@ import (
 	"github.com/ctl-sh/ctl/internal/server/endpoint/federationapi"
 	"github.com/ctl-sh/ctl/internal/server/endpoint/intentionapi"
 	"github.com/ctl-sh/ctl/internal/server/endpoint/kvapi"
+	"github.com/ctl-sh/ctl/internal/server/endpoint/limitapi"
 	"github.com/ctl-sh/ctl/internal/server/endpoint/lineageapi"
 	"github.com/ctl-sh/ctl/internal/server/endpoint/meshapi"
 	"github.com/ctl-sh/ctl/internal/server/endpoint/mirrorapi"
@@ -147,6 +148,7 @@ func (a *Agent) newEndpoints(rt *config.Runtime, forwarder *forward.Forwarder) e
 			Disabled:    rt.DisableCoordinates,
 		}),
 		operatorapi.New(d, operator),
+		limitapi.New(d, a.limitAPIConfig(rt)),
 		aclapi.New(d, aclapi.Config{
 			Enabled:           rt.ACL.Enabled,
 			DefaultAllow:      rt.ACLDefaultAllow(),

@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/ctl-sh/ctl/internal/agent/audit"
+	"github.com/ctl-sh/ctl/internal/agent/throttle"
 	"github.com/ctl-sh/ctl/internal/config"
 	"github.com/ctl-sh/ctl/internal/httpapi"
 	"github.com/ctl-sh/ctl/internal/httpapi/httpserver"
@@ -25,6 +26,7 @@ func (a *Agent) initHTTPMux(rt *config.Runtime) error {
 	log := a.componentLogger("agent.http")
 	mounts, home := webUIMounts(rt)
 	a.limits = newRequestLimits(rt.Limits.RequestLimits, a.metrics, log)
+	a.callerLimits = throttle.New(log)
 	a.mux, err = httpapi.NewMux(httpapi.Config{
 		Routes:   slices.Concat(a.agentRoutes(), a.services.newServiceAPI(rt, a.cfg.Logs).Routes(), a.role.routes),
 		Mounts:   mounts,
@@ -43,6 +45,7 @@ func (a *Agent) initHTTPMux(rt *config.Runtime) error {
 		Describe:           audit.Describe,
 
 		Admit:            a.limits.admitRequest,
+		Charge:           a.callerLimits.Charge,
 		BlockEndpoints:   rt.Config.HTTP.BlockEndpoints,
 		AllowWriteFrom:   allow,
 		AllowedHosts:     allowedBrowserHosts(rt),

@@ -1,6 +1,7 @@
 package agent
 
 import (
+	"context"
 	"log/slog"
 	"math"
 	"net/http"
@@ -10,10 +11,31 @@ import (
 	"golang.org/x/time/rate"
 
 	"github.com/ctl-sh/ctl/internal/agent/metrics"
+	"github.com/ctl-sh/ctl/internal/api/client"
 	"github.com/ctl-sh/ctl/internal/config"
 	"github.com/ctl-sh/ctl/internal/httpapi"
+	"github.com/ctl-sh/ctl/internal/server/endpoint/limitapi"
 	"github.com/ctl-sh/ctl/internal/util/failure"
 )
+
+// watchCallerLimits keeps the limits on single tokens and nodes current until ctx is canceled.
+func (a *Agent) watchCallerLimits(ctx context.Context, ready func()) error {
+	ready()
+	if a.server != nil {
+		return a.callerLimits.WatchState(ctx, a.server.DB())
+	}
+	a.callerLimits.WatchServers(httpapi.WithBackgroundRetry(ctx), a.roster, client.New(a.apiWithCallerToken()))
+	return nil
+}
+
+// limitAPIConfig returns the dependencies of the routes for limits on single tokens and nodes.
+func (a *Agent) limitAPIConfig(rt *config.Runtime) limitapi.Config {
+	c := limitapi.Config{ACLsEnabled: func() bool { return a.acls.Enabled() }, Member: a.lookupNodeNameHolder}
+	if rt.ACL.Enabled && !rt.ACL.EnableTokenReplication && rt.PrimaryDatacenter != rt.Datacenter {
+		c.PrimaryAPI = client.New(a.guard.CheckingTransport(a.apiWithCallerToken()))
+	}
+	return c
+}
 
 // requestLimits rate-limits the requests that this agent serves as a server, across all clients. Create it with
 // newRequestLimits.

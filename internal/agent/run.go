@@ -69,6 +69,7 @@ func (a *Agent) components() []lifecycle.Component {
 		add(gossipComponent("WAN gossip", a.wan))
 	}
 	add(a.role.afterGossip...)
+	add(lifecycle.Component{Name: "caller limits", Run: a.watchCallerLimits})
 	add(lifecycle.Component{Name: "leaf certificates", Run: a.leafCerts.Run})
 	add(lifecycle.Component{Name: "cache", Run: a.cache.Run}) // must stop after the components that read the cache
 	if len(rt.HTTP)+len(rt.HTTPS) > 0 {

@@ -1,7 +1,7 @@
 package api
 
 import (
-	"strings"
+	"cmp"
 	"time"
 
 	"github.com/ctl-sh/ctl/internal/util/failure"
@@ -40,7 +40,7 @@ func (t LimitTarget) String() string {
 
 // Validate returns a BadRequest error unless exactly one field is set.
 func (t LimitTarget) Validate() error {
-	if (strings.TrimSpace(t.Token) == "") == (strings.TrimSpace(t.Node) == "") {
+	if (t.Token == "") == (t.Node == "") {
 		return failure.New(failure.BadRequest, "specify either a token's AccessorID or a node name")
 	}
 	return nil
@@ -53,6 +53,35 @@ type LimitRequest struct {
 	Rate *float64
 	// TTL is the time until the limit expires, such as "15m". "" means [DefaultLimitTTL].
 	TTL string `json:",omitempty"`
+}
+
+// Validate returns the request's TTL, or a BadRequest error that names the invalid field.
+func (r *LimitRequest) Validate() (time.Duration, error) {
+	if r.Rate == nil {
+		return 0, failure.New(failure.BadRequest, "missing Rate; specify the number of requests per second to allow")
+	}
+	ttl, err := time.ParseDuration(cmp.Or(r.TTL, DefaultLimitTTL.String()))
+	if err != nil {
+		return 0, failure.Newf(failure.BadRequest, "invalid TTL %.64q; specify a duration such as 15m or 24h", r.TTL)
+	}
+	return ttl, cmp.Or(r.LimitTarget.Validate(), CheckLimitRate("Rate", *r.Rate), CheckLimitTTL("TTL", ttl))
+}
+
+// CheckLimitRate returns a BadRequest error about the named field or flag if rate is out of bounds.
+func CheckLimitRate(name string, rate float64) error {
+	if rate == 0 || rate >= MinLimitRate && rate <= MaxLimitRate {
+		return nil
+	}
+	return failure.Newf(failure.BadRequest, "invalid %s %g: must be 0, or from %g to %d requests per second", name, rate,
+		MinLimitRate, MaxLimitRate)
+}
+
+// CheckLimitTTL returns a BadRequest error about the named field or flag if ttl is out of bounds.
+func CheckLimitTTL(name string, ttl time.Duration) error {
+	if ttl >= MinLimitTTL && ttl <= MaxLimitTTL {
+		return nil
+	}
+	return failure.Newf(failure.BadRequest, "invalid %s %v: must be from %v to %gh", name, ttl, MinLimitTTL, MaxLimitTTL.Hours())
 }
 
 // Limit is a rate limit on one token or node.

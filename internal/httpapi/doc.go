@@ -18,6 +18,7 @@
 //	rejectDisallowedSender  may this sender use the route?                             origin.go
 //	parseRequest            query string and options                                   parse.go
 //	selectToken             which token applies                                        authenticate.go
+//	throttleCaller          an operator's limit on the token or node                   throttle.go
 //	readBodyAndApplyLimits  read the body; count a blocking query                      limit.go
 //	serveFromCache          ?cached and shared blocking queries; a hit skips dispatch  cache.go
 //	dispatch                one of:                                                    dispatch.go

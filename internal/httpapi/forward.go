@@ -100,6 +100,7 @@ func (x *exchange) toWireRequest() *WireRequest {
 		Agent:            x.req.Agent,
 		Pretty:           x.req.pretty,
 		Audit:            x.req.audited,
+		Remote:           x.wire != nil && x.wire.Remote,
 	}
 }
 

@@ -103,6 +103,9 @@ type Config struct {
 	// called for the agent's own requests, nor for routes that operators need in emergencies: /v1/status, /v1/operator
 	// and Internal routes.
 	Admit func(write bool) error
+	// Charge, if set, counts a request against the limits on a token's secret and on the node that received it, which
+	// is "" if it is in another datacenter. It returns nil if the request is within them, and must not block.
+	Charge func(token, node string) *Excess
 
 	// Primary, if set, sends a request to the primary datacenter, and returns the response once the change has been
 	// replicated to this datacenter. It is called for requests that are [Route.OwnedByPrimary], and is nil in the
@@ -190,6 +193,7 @@ type Mux struct {
 
 	bodies        connlimit.Quota
 	blocking      atomic.Int64
+	heldBytes     atomic.Int64 // see maxHeldBytes
 	browserPolicy atomic.Pointer[browserPolicy]
 }
 

@@ -8,6 +8,7 @@ import (
 	"path"
 	"strings"
 
+	"github.com/ctl-sh/ctl/internal/api"
 	"github.com/ctl-sh/ctl/internal/state/acl/authz"
 )
 
@@ -128,6 +129,7 @@ type boundRoute struct {
 	observe     Observer
 	rateLimited bool   // Config.Admit is called
 	usageName   string // see api.UsageKey
+	throttled   bool   // Config.Charge is called
 }
 
 func (e *endpoint) routeForMethod(method string) *boundRoute {
@@ -172,6 +174,7 @@ func newRouteTable(routes []Route, metrics Metrics) (*routeTable, error) {
 			observe:     metrics.Route(r.Method, label),
 			rateLimited: countsTowardRateLimit(&r),
 			usageName:   r.Method + " " + r.Pattern,
+			throttled:   isThrottled(&r),
 		})
 		e.allow += "," + r.Method
 	}
@@ -180,7 +183,8 @@ func newRouteTable(routes []Route, metrics Metrics) (*routeTable, error) {
 
 // countsTowardRateLimit reports whether requests for r count toward a server's rate limits.
 func countsTowardRateLimit(r *Route) bool {
-	return r.Where != Local && !r.Internal && !r.AnyServer && !strings.HasPrefix(r.Pattern, "/v1/status/") && !strings.HasPrefix(r.Pattern, "/v1/operator/")
+	return r.Where != Local && !r.Internal && !r.AnyServer && r.Pattern != api.LimitsPath &&
+		!strings.HasPrefix(r.Pattern, "/v1/status/") && !strings.HasPrefix(r.Pattern, "/v1/operator/")
 }
 
 func (t *routeTable) getOrCreateEndpoint(pattern string) (*endpoint, error) {

@@ -20,6 +20,9 @@ func (m *Mux) runStages(ctx context.Context, x *exchange) outcome {
 		return outcome{resp: rejection}
 	}
 	m.selectToken(x)
+	if rejection := m.throttleCaller(ctx, x); rejection != nil {
+		return outcome{resp: rejection}
+	}
 
 	defer m.releaseLimits(x)
 	ctx, rejection := m.readBodyAndApplyLimits(ctx, x)

@@ -32,6 +32,8 @@ type WireRequest struct {
 	MaxResponseBytes int64 `msg:"o,omitempty"`
 	// Audit requests WireResponse.Object.
 	Audit bool `msg:"au,omitempty"`
+	// Remote means that Agent is in another datacenter. The first server that the request reaches there sets it.
+	Remote bool `msg:"x,omitempty"`
 
 	// From is set by the receiver and never transmitted. All other fields are claims by the sender, which may be a
 	// compromised client host: only Token may be used for authorization.

@@ -10,8 +10,8 @@ import (
 func (z *WireRequest) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
 	// check for omitted fields
-	zb0001Len := uint32(13)
-	var zb0001Mask uint16 /* 13 bits */
+	zb0001Len := uint32(14)
+	var zb0001Mask uint16 /* 14 bits */
 	_ = zb0001Mask
 	if z.RawQuery == "" {
 		zb0001Len--
@@ -52,6 +52,10 @@ func (z *WireRequest) MarshalMsg(b []byte) (o []byte, err error) {
 	if z.Audit == false {
 		zb0001Len--
 		zb0001Mask |= 0x1000
+	}
+	if z.Remote == false {
+		zb0001Len--
+		zb0001Mask |= 0x2000
 	}
 	// variable map header, size zb0001Len
 	o = append(o, 0x80|uint8(zb0001Len))
@@ -116,6 +120,11 @@ func (z *WireRequest) MarshalMsg(b []byte) (o []byte, err error) {
 			// string "au"
 			o = append(o, 0xa2, 0x61, 0x75)
 			o = msgp.AppendBool(o, z.Audit)
+		}
+		if (zb0001Mask & 0x2000) == 0 { // if not omitted
+			// string "x"
+			o = append(o, 0xa1, 0x78)
+			o = msgp.AppendBool(o, z.Remote)
 		}
 	}
 	return
@@ -217,6 +226,12 @@ func (z *WireRequest) UnmarshalMsg(bts []byte) (o []byte, err error) {
 				err = msgp.WrapError(err, "Audit")
 				return
 			}
+		case "x":
+			z.Remote, bts, err = msgp.ReadBoolBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Remote")
+				return
+			}
 		default:
 			bts, err = msgp.Skip(bts)
 			if err != nil {
@@ -231,7 +246,7 @@ func (z *WireRequest) UnmarshalMsg(bts []byte) (o []byte, err error) {
 
 // Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
 func (z *WireRequest) Msgsize() (s int) {
-	s = 1 + 2 + msgp.StringPrefixSize + len(z.Method) + 2 + msgp.StringPrefixSize + len(z.Path) + 2 + msgp.StringPrefixSize + len(z.RawQuery) + 2 + msgp.StringPrefixSize + len(z.Header) + 2 + msgp.BytesPrefixSize + len(z.Body) + 2 + msgp.StringPrefixSize + len(z.RemoteAddr) + 2 + msgp.StringPrefixSize + len(z.Token) + 2 + msgp.Uint8Size + 2 + msgp.StringPrefixSize + len(z.Agent) + 2 + msgp.BoolSize + 2 + msgp.BoolSize + 2 + msgp.Int64Size + 3 + msgp.BoolSize
+	s = 1 + 2 + msgp.StringPrefixSize + len(z.Method) + 2 + msgp.StringPrefixSize + len(z.Path) + 2 + msgp.StringPrefixSize + len(z.RawQuery) + 2 + msgp.StringPrefixSize + len(z.Header) + 2 + msgp.BytesPrefixSize + len(z.Body) + 2 + msgp.StringPrefixSize + len(z.RemoteAddr) + 2 + msgp.StringPrefixSize + len(z.Token) + 2 + msgp.Uint8Size + 2 + msgp.StringPrefixSize + len(z.Agent) + 2 + msgp.BoolSize + 2 + msgp.BoolSize + 2 + msgp.Int64Size + 3 + msgp.BoolSize + 2 + msgp.BoolSize
 	return
 }
 

@@ -8,6 +8,7 @@ import (
 
 	"github.com/ctl-sh/ctl/internal/cluster/consensus"
 	"github.com/ctl-sh/ctl/internal/state/clusterinfo"
+	"github.com/ctl-sh/ctl/internal/state/ratelimit"
 	"github.com/ctl-sh/ctl/internal/state/store"
 	"github.com/ctl-sh/ctl/internal/util/backoff"
 	"github.com/ctl-sh/ctl/internal/util/failure"
@@ -17,8 +18,8 @@ import (
 const peersInterval = 10 * time.Second
 
 // propagateClusterInfo propagates the cluster ID from the log to this server's identity and to gossip, and publishes
-// restores. It retries if the identity file cannot be written, for example because the disk is full. It fails if the
-// log belongs to a different cluster than the server.
+// restores and changes of the rate limits. It retries if the identity file cannot be written, for example because the
+// disk is full. It fails if the log belongs to a different cluster than the server.
 func (s *Server) propagateClusterInfo(ctx context.Context, ready func()) error {
 	ready()
 	for ctx.Err() == nil {
@@ -43,6 +44,13 @@ func (s *Server) propagateClusterInfo(ctx context.Context, ready func()) error {
 		}
 		if err := s.cfg.LAN.SetRestoredIndex(store.RestoreIndex(tx)); err != nil {
 			s.log.Debug("failed to publish the last restore index, will retry", "error", err)
+		}
+		_, limits, err := ratelimit.List(ws, tx, 0)
+		if err != nil {
+			return err
+		}
+		if err := s.cfg.LAN.SetLimitsIndex(limits.Index); err != nil {
+			s.log.Debug("failed to publish the index of the rate limits, will retry", "error", err)
 		}
 		if s.cfg.WAN != nil {
 			if err := s.cfg.WAN.SetClusterID(id.Cluster); err != nil {

@@ -58,8 +58,11 @@ func (f *logFormatManager) checkCommandSupported(ctx context.Context, typ uint8,
 	if !ok {
 		return failure.Newf(failure.Internal, "no module declares command type %d", typ)
 	}
-	if b, ok := body.(store.Extended); ok {
+	switch b := body.(type) {
+	case store.Extended:
 		need = max(need, b.RequiredFormat())
+	case *store.Stage: // an older server would reject the rows, and so miss the restore
+		need = max(need, f.db.TableFormat(b.Table))
 	}
 	if need == 0 || typ == clusterinfo.TypeChange {
 		return nil

@@ -6,9 +6,13 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/ctl-sh/ctl/internal/state"
 	"github.com/ctl-sh/ctl/internal/state/autopilot"
 	"github.com/ctl-sh/ctl/internal/state/clusterinfo"
 	"github.com/ctl-sh/ctl/internal/state/kv"
+	"github.com/ctl-sh/ctl/internal/state/lineage"
+	"github.com/ctl-sh/ctl/internal/state/ratelimit"
+	"github.com/ctl-sh/ctl/internal/state/store"
 	"github.com/ctl-sh/ctl/internal/state/store/storetest"
 	"github.com/ctl-sh/ctl/internal/util/failure"
 )
@@ -64,5 +68,17 @@ func TestFieldsOfNewerFormats(t *testing.T) {
 	storetest.Apply(t, f.db, 2, clusterinfo.TypeChange, &clusterinfo.Change{ID: "a", Format: f.db.NewestFormat()})
 	if err := f.checkCommandSupported(t.Context(), autopilot.TypeChange, extended); err != nil {
 		t.Errorf("with the new field after the upgrade: %v", err)
+	}
+}
+
+func TestRestoringNewTableRequiresItsFormat(t *testing.T) {
+	f := &logFormatManager{db: storetest.Open(t, state.Modules()...)}
+	storetest.Apply(t, f.db, 1, clusterinfo.TypeChange, &clusterinfo.Change{ID: "c", Format: 7})
+	f.outdated.Set([]string{"s3"})
+	for table, rejected := range map[string]bool{"": false, lineage.Table: false, ratelimit.Table: true} {
+		err := f.checkCommandSupported(t.Context(), store.TypeStage, &store.Stage{Table: table})
+		if failure.Is(err, failure.Unsupported) != rejected {
+			t.Errorf("staging table %q: error %v, want a rejection: %t", table, err, rejected)
+		}
 	}
 }

@@ -17,6 +17,7 @@ import (
 	"github.com/ctl-sh/ctl/internal/state/lineage"
 	"github.com/ctl-sh/ctl/internal/state/peering"
 	"github.com/ctl-sh/ctl/internal/state/preparedquery"
+	"github.com/ctl-sh/ctl/internal/state/ratelimit"
 	"github.com/ctl-sh/ctl/internal/state/session"
 	"github.com/ctl-sh/ctl/internal/state/store"
 	"github.com/ctl-sh/ctl/internal/state/txn"
@@ -41,5 +42,6 @@ func Modules() []store.Module {
 		configentry.Module(),
 		coordinate.Module(),
 		acl.Module(),
+		ratelimit.Module(),
 	}
 }

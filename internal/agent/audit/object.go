@@ -48,6 +48,7 @@ var loggedFields = map[string]fieldPaths{
 	}},
 	"/v1/catalog/deregister":          {request: []string{"Node", "ServiceID", "CheckID"}},
 	"/v1/ctl/catalog/degrade":         {request: []string{"Node", "ServiceID", "CheckID"}},
+	"/v1/ctl/limits":                  {request: []string{"Token", "Node"}},
 	"/v1/coordinate/update":           {request: []string{"Node"}},
 	"/v1/session/create":              {request: []string{"Node", "Name"}, response: []string{"ID"}},
 	"/v1/event/fire/{name}":           {response: []string{"ID"}},

@@ -28,6 +28,7 @@ import (
 	"github.com/ctl-sh/ctl/internal/cli/cmd/keygen"
 	"github.com/ctl-sh/ctl/internal/cli/cmd/keyring"
 	"github.com/ctl-sh/ctl/internal/cli/cmd/kv"
+	"github.com/ctl-sh/ctl/internal/cli/cmd/limit"
 	"github.com/ctl-sh/ctl/internal/cli/cmd/lock"
 	"github.com/ctl-sh/ctl/internal/cli/cmd/lock/supervisor"
 	"github.com/ctl-sh/ctl/internal/cli/cmd/maint"
@@ -88,6 +89,7 @@ func topLevelCommands(f *cli.Factory) []topLevelCommand {
 		{[]string{"keyring"}, keyring.NewCommand},
 		{[]string{"kv"}, kv.NewCommand},
 		{[]string{"leave"}, members.NewLeaveCommand},
+		{[]string{"limit"}, limit.NewCommand},
 		{[]string{"lock"}, lock.NewCommand},
 		{[]string{"login"}, acl.NewLoginCommand},
 		{[]string{"logout"}, acl.NewLogoutCommand},
@@ -121,7 +123,7 @@ func topLevelCommands(f *cli.Factory) []topLevelCommand {
 var helpGroups = []struct{ title, featured, others string }{
 	{"Get started", "agent demo init", "completion context join validate version"},
 	{"Inspect", "dashboard members", "changes info rtt"},
-	{"Troubleshoot", "check doctor health why", "debug logs monitor"},
+	{"Troubleshoot", "check doctor health why", "debug limit logs monitor"},
 	{"KV", "kv lock", "event session watch"},
 	{"Services", "services", "catalog drain maint query"},
 	{"Mesh", "connect intention", "config peering"},

@@ -41,6 +41,7 @@ const (
 	tagVoters           = "voters"
 	tagACLPhase         = "acl_phase"
 	tagRestored         = "restored"
+	tagLimits           = "limits"
 	protocolSpoken      = 2
 	protocolMin         = 2
 	protocolMax         = 3
@@ -192,6 +193,8 @@ type Server struct {
 	ACLPhase string
 	// Restored is the index of the last snapshot restore that the server has applied, or 0.
 	Restored uint64
+	// Limits is the index of the last change to the rate limits on callers that the server has applied, or 0.
+	Limits uint64
 	// UseTLS is whether its RPC uses TLS.
 	UseTLS bool
 	// GRPCPort and GRPCTLSPort are its public gRPC ports, 0 for none.
@@ -233,6 +236,7 @@ func ServerFromMember(m Member) (Server, bool) {
 		Status:      m.Status,
 	}
 	s.Restored, _ = strconv.ParseUint(m.Tags[tagRestored], 10, 64)
+	s.Limits, _ = strconv.ParseUint(m.Tags[tagLimits], 10, 64)
 	if n := parseNumberTag(m, tagWANJoinPort); n > 0 {
 		s.WANAddr = net.JoinHostPort(m.Addr, strconv.Itoa(n))
 	}

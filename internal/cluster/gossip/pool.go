@@ -390,6 +390,9 @@ func (p *Pool) SetVoters(n uint64) error { return p.setNumberTag(tagVoters, n) }
 // SetRestoredIndex publishes [Server.Restored], unless it is 0.
 func (p *Pool) SetRestoredIndex(index uint64) error { return p.setNumberTag(tagRestored, index) }
 
+// SetLimitsIndex publishes [Server.Limits], unless it is 0.
+func (p *Pool) SetLimitsIndex(index uint64) error { return p.setNumberTag(tagLimits, index) }
+
 func (p *Pool) setNumberTag(tag string, n uint64) error {
 	text := ""
 	if n > 0 {

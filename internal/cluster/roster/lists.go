@@ -114,7 +114,7 @@ func (n *snapshot) mergeWithGossip(local gossip.Member, gossipServers []gossip.S
 	}
 	protected := claimsOverridingGossip(all)
 	for _, h := range gossipServers {
-		h.ACLPhase, h.Restored = "", 0
+		h.ACLPhase, h.Restored, h.Limits = "", 0, 0
 		switch {
 		case names[h.Name] || protected.containsAny(h.Name, h.ID, h.RaftID):
 		case slices.Contains(n.peers, Peer{h.RaftID, h.Addr}) && !addrs[h.Addr] && !taken.containsAny(h.Name, h.ID, h.RaftID):

@@ -33,7 +33,7 @@ func NewRPCHandler(serve func(context.Context, *httpapi.WireRequest) *httpapi.Wi
 	return rpc.Handle(forwardMethod, func(ctx context.Context, req *httpapi.WireRequest) (*httpapi.WireResponse, error) {
 		req.From = httpapi.FromClient
 		if caller := rpc.CallerOf(ctx); caller.Server || caller.RemoteServer {
-			req.From = httpapi.FromServer
+			req.From, req.Remote = httpapi.FromServer, req.Remote || caller.RemoteServer
 		}
 		return serve(ctx, req), nil
 	})

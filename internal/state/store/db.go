@@ -52,6 +52,9 @@ func (d *DB) Read() (tx *Txn, abandoned <-chan struct{}) {
 	return g.data.Read(), g.abandoned
 }
 
+// TableFormat returns the [Table.Format] of a table, or 0 if it is unknown.
+func (d *DB) TableFormat(name string) uint64 { return d.schema.tables[name].Format }
+
 // CommandFormat returns the log format that introduced a command type; ok is false if no module declares the type.
 func (d *DB) CommandFormat(typ uint8) (format uint64, ok bool) {
 	c := d.schema.commands[typ]

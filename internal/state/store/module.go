@@ -57,6 +57,9 @@ type Table struct {
 	New func() codec.Message
 	// KeepOnRestore means that restoring a backup does not replace the table, because it describes this cluster.
 	KeepOnRestore bool
+	// Format is the log format that introduced the table, if it is newer than the commands that restore a backup. A
+	// backup with rows of the table is restored only if every server supports this format.
+	Format uint64
 }
 
 // Command changes tables when a log entry of its type is applied. Create commands with NewCommand.

@@ -41,7 +41,7 @@ func isVictimCheck(check object) bool {
 // operatorState lists the reads whose whole response belongs to the victim.
 var operatorState = []string{
 	"acl/tokens", "acl/policies", "acl/roles", "acl/auth-methods", "acl/binding-rules", "ctl/acl/phase", "peerings",
-	"connect/ca/configuration", "operator/autopilot/configuration",
+	"connect/ca/configuration", "operator/autopilot/configuration", "ctl/limits",
 }
 
 // configKinds lists the kinds of config entries, each before those that it can refer to.
