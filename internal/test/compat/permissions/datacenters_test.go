@@ -117,6 +117,7 @@ var deletionPattern = regexp.MustCompile(`^DELETE|/destroy/|/deregister`)
 func (r row) isAgentLocal() bool {
 	return r.isStream() || !strings.HasPrefix(r.path, "/v1/") || slices.ContainsFunc([]string{
 		"/v1/agent/", "/v1/event/list", "/v1/session/create", "/v1/ctl/diagnose", "/v1/ctl/dns", "/v1/ctl/node/",
+		"/v1/ctl/metrics/health",                                // reports the agent's own gossip members, and rejects another dc
 		"/v1/catalog/datacenters", "/v1/coordinate/datacenters", // these ignore dc, as in Consul
 	}, func(prefix string) bool { return strings.HasPrefix(r.path, prefix) })
 }
