@@ -8,6 +8,7 @@ package exporterapi
 import (
 	"cmp"
 	"context"
+	"errors"
 	"io"
 	"net/http"
 	"slices"
@@ -90,6 +91,9 @@ func (e *exporter) handleScrape(ctx context.Context, r *httpapi.Request) (*httpa
 	}
 	if isRejection(s.err) {
 		return nil, s.err
+	}
+	if errors.Is(s.err, context.DeadlineExceeded) {
+		s.err = errors.New("timed out waiting for a server")
 	}
 	return &httpapi.Response{
 		ContentType: string(expfmt.NewFormat(expfmt.TypeTextPlain)),

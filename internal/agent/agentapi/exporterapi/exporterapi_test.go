@@ -146,6 +146,10 @@ func TestHiddenMember(t *testing.T) {
 	if strings.Contains(got, "n2") || !strings.Contains(got, "_members 1\n") || !strings.Contains(got, "_by_acls 1\n") {
 		t.Errorf("got %s, want one member and the filtered gauge", got)
 	}
+	f.responses["/v1/status/leader"] = ""
+	if got := scrapeSeries(t, f.handler(), newRequest()); !strings.Contains(got, "_by_acls 1\n") {
+		t.Errorf("without a leader: got %s, want the filtered gauge", got)
+	}
 }
 
 func TestUnknownHealthHasNoSeries(t *testing.T) {

@@ -33,9 +33,11 @@ func (s *scrape) writeMetrics(ctx context.Context, out io.Writer) error {
 	if s.resolved {
 		s.writeMembers(w)
 	}
-	if s.err == nil {
+	if s.err == nil || s.filtered {
 		w.begin("consul_results_filtered_by_acls", "Whether ACLs hide any node or service from the scraper (1) or not (0).")
 		w.add(boolToFloat(s.filtered))
+	}
+	if s.err == nil {
 		s.writeInstances(w)
 		s.writeChecks(w)
 	}
