@@ -30,7 +30,6 @@ import (
 	"github.com/ctl-sh/ctl/internal/cli/cmd/kv"
 	"github.com/ctl-sh/ctl/internal/cli/cmd/limit"
 	"github.com/ctl-sh/ctl/internal/cli/cmd/lock"
-	"github.com/ctl-sh/ctl/internal/cli/cmd/lock/supervisor"
 	"github.com/ctl-sh/ctl/internal/cli/cmd/maint"
 	"github.com/ctl-sh/ctl/internal/cli/cmd/members"
 	"github.com/ctl-sh/ctl/internal/cli/cmd/migrate"
@@ -50,6 +49,7 @@ import (
 	"github.com/ctl-sh/ctl/internal/cli/cmd/wait"
 	"github.com/ctl-sh/ctl/internal/cli/cmd/watch"
 	"github.com/ctl-sh/ctl/internal/cli/cmd/why"
+	"github.com/ctl-sh/ctl/internal/cli/supervisor"
 	"github.com/spf13/cobra"
 )
 

@@ -7,7 +7,7 @@ import (
 	"net/http"
 	"time"
 
-	"github.com/ctl-sh/ctl/internal/cli/cmd/lock/supervisor"
+	"github.com/ctl-sh/ctl/internal/cli/supervisor"
 	"github.com/ctl-sh/ctl/internal/util/backoff"
 	"github.com/hashicorp/consul/api"
 )

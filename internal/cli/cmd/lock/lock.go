@@ -20,7 +20,7 @@ import (
 
 	"github.com/ctl-sh/ctl/internal/cli"
 	"github.com/ctl-sh/ctl/internal/cli/argv"
-	"github.com/ctl-sh/ctl/internal/cli/cmd/lock/supervisor"
+	"github.com/ctl-sh/ctl/internal/cli/supervisor"
 	"github.com/ctl-sh/ctl/internal/util/subprocess"
 	"github.com/hashicorp/consul/api"
 	"github.com/spf13/cobra"

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/ctl-sh/ctl/internal/cli"
-	"github.com/ctl-sh/ctl/internal/cli/cmd/lock/supervisor"
+	"github.com/ctl-sh/ctl/internal/cli/supervisor"
 	"github.com/ctl-sh/ctl/internal/util/watchable"
 	"github.com/hashicorp/consul/api"
 )
