@@ -74,8 +74,10 @@ func Start(p Command, d Deadline) (*Supervisor, error) {
 	// This process adopts the orphans if the supervisor is killed. The children it inherited do not belong to the
 	// supervised child.
 	orphans := &osProcessTree{hasOwnGroup: !p.Terminal, excludedPIDs: slices.Collect(descendantPIDs(nil))}
-	if err := becomeSubreaper(); err != nil {
-		return nil, err
+	if !p.KeepDaemons { // nothing would reap them
+		if err := becomeSubreaper(); err != nil {
+			return nil, err
+		}
 	}
 	fds, err := unix.Socketpair(unix.AF_UNIX, unix.SOCK_STREAM, 0)
 	if err != nil {
@@ -86,9 +88,10 @@ func Start(p Command, d Deadline) (*Supervisor, error) {
 	defer unix.Close(fds[1])
 	unix.CloseOnExec(fds[0])
 	socket := os.NewFile(uintptr(fds[0]), "supervisor")
+	options := []string{strconv.Itoa(fds[1]), strconv.FormatBool(p.Terminal), strconv.FormatBool(p.KeepDaemons)}
 	cmd := &exec.Cmd{
 		Path:        self,
-		Args:        append([]string{os.Args[0], Arg, strconv.Itoa(fds[1]), strconv.FormatBool(p.Terminal)}, p.Args...),
+		Args:        slices.Concat([]string{os.Args[0], Arg}, options, p.Args),
 		Env:         p.Env,
 		Stdin:       p.Stdin,
 		Stdout:      p.Stdout,

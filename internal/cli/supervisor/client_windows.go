@@ -39,7 +39,7 @@ func Start(p Command, d Deadline) (*Supervisor, error) {
 	s := &Supervisor{Done: done, instructions: make(chan instruction), stopped: make(chan struct{})}
 	go func() {
 		defer close(s.stopped)
-		done <- enforceDeadline(&osProcessTree{cmd: cmd}, d, s.instructions)
+		done <- enforceDeadline(&osProcessTree{cmd: cmd}, d, p.KeepDaemons, s.instructions)
 	}()
 	return s, nil
 }

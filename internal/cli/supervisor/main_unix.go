@@ -19,7 +19,7 @@ import (
 // Main runs the supervisor process that [Start] has started, and returns its exit code. args are the arguments after
 // [Arg].
 func Main(args []string) int {
-	if len(args) < 3 {
+	if len(args) < 4 {
 		return 1
 	}
 	fd, err := strconv.Atoi(args[0])
@@ -32,7 +32,11 @@ func Main(args []string) int {
 	// A service manager signals every process of a unit, but this one must outlive the child. The child would inherit
 	// signal.Ignore.
 	NotifySignals(make(chan os.Signal, 1))
-	result := superviseChild(args[2:], args[1] == "true", readInstructions(socket), func(pid int) {
+	result := superviseChild(Command{
+		Args:        args[3:],
+		Terminal:    args[1] == "true",
+		KeepDaemons: args[2] == "true",
+	}, readInstructions(socket), func(pid int) {
 		_ = reports.Encode(statusReport{PID: pid}) // fails if the caller has exited, which closes the instruction channel
 	})
 	r := statusReport{Done: true, Expired: result.Expired}
@@ -64,14 +68,14 @@ func readInstructions(socket io.Reader) <-chan instruction {
 }
 
 // superviseChild starts the child and executes the instructions, the first of which is the initial deadline.
-func superviseChild(args []string, terminal bool, instructions <-chan instruction, started func(pid int)) Result {
+func superviseChild(p Command, instructions <-chan instruction, started func(pid int)) Result {
 	if err := becomeSubreaper(); err != nil {
 		return Result{Err: err}
 	}
-	cmd := exec.Command(args[0], args[1:]...)
+	cmd := exec.Command(p.Args[0], p.Args[1:]...)
 	cmd.Stdin, cmd.Stdout, cmd.Stderr = os.Stdin, os.Stdout, os.Stderr
 	cmd.SysProcAttr = childSysProcAttr()
-	cmd.SysProcAttr.Setpgid = !terminal
+	cmd.SysProcAttr.Setpgid = !p.Terminal
 	runtime.LockOSThread() // the parent-death signal is sent when the thread exits
 	first := <-instructions
 	if !time.Now().Before(first.deadline.Term) {
@@ -80,12 +84,13 @@ func superviseChild(args []string, terminal bool, instructions <-chan instructio
 	if err := cmd.Start(); err != nil {
 		return Result{Err: err}
 	}
-	if terminal {
+	if p.Terminal {
 		// The child has inherited the caller's process group. Leave it, so that signals to the group miss this process.
 		_, _ = unix.Setsid() // fails only for the leader of a group
 	}
 	started(cmd.Process.Pid)
-	return enforceDeadline(&osProcessTree{pid: cmd.Process.Pid, hasOwnGroup: !terminal}, first.deadline, instructions)
+	tree := &osProcessTree{pid: cmd.Process.Pid, hasOwnGroup: !p.Terminal}
+	return enforceDeadline(tree, first.deadline, p.KeepDaemons, instructions)
 }
 
 // exitError returns the error for a wait status, with the text of exec.ExitError, or nil.

@@ -209,3 +209,29 @@ func TestScanFindsChildren(t *testing.T) {
 	s.SetDeadline(deadlineIn(0, 0))
 	<-s.Done
 }
+
+func TestKeepDaemons(t *testing.T) {
+	r, w, err := os.Pipe()
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer r.Close()
+	input, feed, err := os.Pipe()
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer feed.Close()
+	const line = `exec 3<&0; (read -r word <&3; echo "$word") & exit 3`
+	command := Command{Args: []string{"/bin/sh", "-c", line}, Stdin: input, Stdout: w, KeepDaemons: true}
+	s, err := Start(command, deadlineIn(time.Minute, time.Minute))
+	if err := errors.Join(err, w.Close(), input.Close()); err != nil {
+		t.Fatal(err)
+	}
+	if result := <-s.Done; fmt.Sprint(result.Err) != "exit status 3" || result.Expired {
+		t.Errorf("result of %q = %+v, want exit status 3", line, result)
+	}
+	fmt.Fprintln(feed, "alive")
+	if out, err := io.ReadAll(r); string(out) != "alive\n" {
+		t.Errorf("the daemon printed %q, %v; want alive", out, err)
+	}
+}

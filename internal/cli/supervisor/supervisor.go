@@ -47,6 +47,9 @@ type Command struct {
 	// Terminal keeps the child in the caller's process group, so that it can read from the terminal and Ctrl-Z stops
 	// both. Otherwise the child gets its own group.
 	Terminal bool
+	// KeepDaemons leaves the descendants running if the child exits before it is terminated. Stdin, Stdout and Stderr
+	// should then be files, because the result waits until all processes have closed a pipe.
+	KeepDaemons bool
 }
 
 // Deadline contains the times at which the child and its descendants get SIGTERM and SIGKILL. Both must have a
@@ -78,8 +81,8 @@ type processTree interface {
 }
 
 // enforceDeadline executes instructions until all processes have exited. If the channel is closed, it kills them at
-// once.
-func enforceDeadline(p processTree, d Deadline, instructions <-chan instruction) Result {
+// once. For keepDaemons, see [Command].
+func enforceDeadline(p processTree, d Deadline, keepDaemons bool, instructions <-chan instruction) Result {
 	exited, allExited := make(chan error), make(chan struct{})
 	go func() {
 		defer close(allExited)
@@ -121,6 +124,9 @@ func enforceDeadline(p processTree, d Deadline, instructions <-chan instruction)
 				d = o.deadline
 			}
 		case result.Err = <-exited:
+			if keepDaemons && !terminating {
+				return result
+			}
 			result.Expired = terminating
 			shorten(GracePeriod)
 		case <-allExited:

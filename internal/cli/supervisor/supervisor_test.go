@@ -79,7 +79,7 @@ func TestEnforce(t *testing.T) {
 				p := &fakeProcessTree{start: time.Now(), exit: make(chan struct{}), killed: make(chan struct{})}
 				instructions := make(chan instruction)
 				time.AfterFunc(c.second*time.Second, func() { c.step(p, instructions) })
-				result := enforceDeadline(p, at(p, 10, 14), instructions)
+				result := enforceDeadline(p, at(p, 10, 14), false, instructions)
 				if !slices.Equal(p.got, c.want) || result.Expired != c.expired {
 					t.Errorf("got %q, expired %t; want %q, %t", p.got, result.Expired, c.want, c.expired)
 				}
