@@ -39,6 +39,7 @@ import (
 	"github.com/ctl-sh/ctl/internal/cli/cmd/peering"
 	"github.com/ctl-sh/ctl/internal/cli/cmd/query"
 	"github.com/ctl-sh/ctl/internal/cli/cmd/reload"
+	"github.com/ctl-sh/ctl/internal/cli/cmd/roll"
 	"github.com/ctl-sh/ctl/internal/cli/cmd/rtt"
 	"github.com/ctl-sh/ctl/internal/cli/cmd/services"
 	"github.com/ctl-sh/ctl/internal/cli/cmd/session"
@@ -102,6 +103,7 @@ func topLevelCommands(f *cli.Factory) []topLevelCommand {
 		{[]string{"peering"}, peering.NewCommand},
 		{[]string{"query"}, query.NewCommand},
 		{[]string{"reload"}, reload.NewCommand},
+		{[]string{"roll"}, roll.NewCommand},
 		{[]string{"rtt"}, rtt.NewCommand},
 		{[]string{"services", "service"}, services.NewCommand},
 		{[]string{"session", "sessions"}, session.NewCommand},
@@ -128,7 +130,7 @@ var helpGroups = []struct{ title, featured, others string }{
 	{"Services", "services", "catalog drain maint query"},
 	{"Mesh", "connect intention", "config peering"},
 	{"Security", "acl tls", "keygen keyring login logout"},
-	{"Operate", "apply operator snapshot", "diff export force-leave leave migrate reload wait"},
+	{"Operate", "apply operator roll snapshot", "diff export force-leave leave migrate reload wait"},
 }
 
 // New returns the whole command tree. It may be used for one run.

@@ -257,6 +257,9 @@ func TestFlagNamesMeanTheSame(t *testing.T) {
 			if f.Name == "client" && c.CommandPath() == "ctl tls cert create" {
 				return
 			}
+			if f.Name == "servers" && c.CommandPath() == "ctl roll" {
+				return // it selects the servers; ctl init lists them
+			}
 			if f.Name == "meta" && strings.HasPrefix(c.CommandPath(), "ctl acl ") {
 				return
 			}
@@ -279,7 +282,7 @@ func TestCommandsThatStopFlagsAtFirstArg(t *testing.T) {
 			got = append(got, c.CommandPath())
 		}
 	}
-	if d := cmp.Diff(got, []string{"ctl demo", "ctl kv put", "ctl lock", "ctl watch"}); d != "" {
+	if d := cmp.Diff(got, []string{"ctl demo", "ctl kv put", "ctl lock", "ctl roll", "ctl watch"}); d != "" {
 		t.Errorf("commands with a free tail (- got, + want):\n%s", d)
 	}
 }

@@ -1,0 +1,207 @@
+package roll
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/ctl-sh/ctl/internal/api"
+	"github.com/ctl-sh/ctl/internal/api/health"
+	"github.com/ctl-sh/ctl/internal/cli"
+	"github.com/ctl-sh/ctl/internal/util/failure"
+)
+
+const (
+	// maintenanceReason marks the maintenance mode that a roll may end. An agent keeps the first reason, so an
+	// operator's is never replaced.
+	maintenanceReason = "drained by ctl roll"
+	// maxLag is the number of log entries by which a server that has caught up may trail the leader. It is autopilot's
+	// default.
+	maxLag = 250
+	// maxCheckInterval is the longest interval of a check whose next result is waited for.
+	maxCheckInterval = time.Minute
+)
+
+// nodeHealth is a node's entry in the catalog. It is empty if the node is not registered.
+type nodeHealth struct {
+	services map[string]string // names by ID
+	checks   []api.Check
+}
+
+// check returns the check with an ID, or nil.
+func (h *nodeHealth) check(id string) *api.Check {
+	if i := slices.IndexFunc(h.checks, func(c api.Check) bool { return c.CheckID == id }); i >= 0 {
+		return &h.checks[i]
+	}
+	return nil
+}
+
+func (h *nodeHealth) isDrained() bool { return h.check(api.NodeMaintenanceCheckID) != nil }
+
+func (h *nodeHealth) isDrainedByRoll() bool {
+	return h.isDrained() && h.check(api.NodeMaintenanceCheckID).Notes == maintenanceReason
+}
+
+// relevantChecks returns the checks that show whether the node has recovered. That excludes those that follow a
+// session, which may move to another node, and alias checks while they follow maintenance mode.
+func (h *nodeHealth) relevantChecks() []api.Check {
+	drained := h.isDrained()
+	return slices.DeleteFunc(slices.Clone(h.checks), func(c api.Check) bool {
+		return c.CheckID == api.NodeMaintenanceCheckID || c.Type == "session" || drained && c.Type == "alias"
+	})
+}
+
+// baseline is the health that a node must regain. It counts instances by service name, because their IDs may change.
+type baseline struct {
+	// Passing counts the passing instances, and Healthy also those with a warning. Both ignore node checks.
+	Passing, Healthy map[string]int
+	// NodeChecks holds the status of the node checks that are not passing, by ID.
+	NodeChecks map[string]string
+}
+
+func (h *nodeHealth) baseline() baseline {
+	b := baseline{map[string]int{}, map[string]int{}, map[string]string{}}
+	warning, critical := map[string]bool{}, map[string]bool{}
+	for _, c := range h.relevantChecks() {
+		switch {
+		case c.Status == api.Passing:
+		case c.ServiceID == "":
+			b.NodeChecks[c.CheckID] = c.Status
+		case c.Status == api.Warning:
+			warning[c.ServiceID] = true
+		default:
+			critical[c.ServiceID] = true
+		}
+	}
+	for id, name := range h.services {
+		if name == api.ConsulService || critical[id] { // servers have their own rules
+			continue
+		}
+		b.Healthy[name]++
+		if !warning[id] {
+			b.Passing[name]++
+		}
+	}
+	return b
+}
+
+// compareWith returns an error that describes how the node is less healthy than before, or nil.
+func (h *nodeHealth) compareWith(before baseline) error {
+	if serf := h.check(api.SerfHealthCheckID); serf == nil || serf.Status != api.Passing {
+		return errors.New("the agent has not rejoined the cluster")
+	}
+	now := h.baseline()
+	isWorse := func(service string) bool {
+		return now.Healthy[service] < before.Healthy[service] || now.Passing[service] < before.Passing[service]
+	}
+	for _, c := range h.relevantChecks() {
+		was := before.NodeChecks[c.CheckID]
+		if c.Status != api.Passing && (c.ServiceID == "" && was != c.Status && was != api.Critical || isWorse(c.ServiceName)) {
+			text := fmt.Sprintf("check %q is %s: %s", c.CheckID, c.Status, health.ShortCheckReason(c.CheckID, c.Output, c.Notes))
+			return errors.New(strings.TrimSuffix(text, ": "))
+		}
+	}
+	for _, service := range slices.Sorted(maps.Keys(before.Healthy)) {
+		if isWorse(service) {
+			return fmt.Errorf("an instance of service %q is no longer registered", service)
+		}
+	}
+	return nil
+}
+
+// checkPeriod returns the time within which the node's periodic checks produce a new result. Until then the catalog
+// may show results from before the command, because checks keep their status when the agent restarts.
+func (h *nodeHealth) checkPeriod() (period time.Duration) {
+	for _, c := range h.checks {
+		interval, _ := time.ParseDuration(c.Interval) // 0 if it has none
+		timeout, _ := time.ParseDuration(c.Timeout)
+		if interval > 0 && interval <= maxCheckInterval {
+			period = max(period, interval+min(cmp.Or(timeout, interval), 10*time.Second))
+		}
+	}
+	return period
+}
+
+// checkQuorum fails unless the servers have a quorum and a leader.
+func (m *membership) checkQuorum() error {
+	if !m.servers.HasQuorum() || m.servers.Leader == nil {
+		return failure.Newf(failure.NoLeader, "the cluster has no leader (%v)", m.servers)
+	}
+	return nil
+}
+
+// isCaughtUp reports whether a server responds and has nearly all of the leader's log. There must be a leader.
+func (m *membership) isCaughtUp(s *health.Server) bool {
+	return m.alive[s.Node] && s.LastIndex > 0 && s.LastIndex+maxLag >= m.servers.Leader.LastIndex
+}
+
+// otherVoters returns the voters that are caught up, except for the named one. There must be a leader.
+func (m *membership) otherVoters(name string) []*health.Server {
+	return slices.DeleteFunc(slices.Clone(m.servers.Raft), func(s *health.Server) bool {
+		return s.Node == name || !s.Voter || !m.isCaughtUp(s)
+	})
+}
+
+// declinef returns the error for a node that the cluster cannot do without.
+func declinef(format string, args ...any) error {
+	return cli.ExitWithCode(cli.ExitUnhealthy, fmt.Errorf(format, args...))
+}
+
+// checkFailureTolerance fails unless the servers keep their quorum without the named node.
+func (r *roller) checkFailureTolerance(m *membership, name string) error {
+	if err := m.checkQuorum(); err != nil {
+		return err
+	}
+	s, others := m.raftServer(name), len(m.otherVoters(name))
+	switch {
+	case s == nil || !s.Voter || others >= m.servers.QuorumSize():
+		return nil
+	case m.servers.Wanted > 2 || others < m.servers.Wanted-1:
+		return declinef("the cluster would lose quorum without server %s, because another server is down or lagging (%v); "+
+			"run `ctl operator raft list-peers` and restore that server first", name, m.servers)
+	case !r.allowOutage:
+		return declinef("a cluster of %s loses quorum while %s restarts; pass -allow-outage to accept the outage",
+			cli.Pluralize(m.servers.Wanted, "server", "servers"), name)
+	}
+	return nil
+}
+
+// checkMinHealthy fails unless every service that is healthy on the named node has enough healthy instances elsewhere.
+// instances caches the results of listHealthyInstances.
+func (r *roller) checkMinHealthy(ctx context.Context, name string, b baseline, instances map[string][]string) error {
+	if r.minHealthy == 0 || slices.Contains(slices.Collect(maps.Values(b.NodeChecks)), api.Critical) {
+		return nil // a critical node check has already taken the instances out of service
+	}
+	var short []string
+	for _, service := range slices.Sorted(maps.Keys(b.Healthy)) {
+		if _, ok := instances[service]; !ok {
+			nodes, err := r.cluster.listHealthyInstances(ctx, service)
+			if err != nil {
+				return err
+			}
+			instances[service] = nodes
+		}
+		others := slices.DeleteFunc(slices.Clone(instances[service]), func(n string) bool { return n == name })
+		if len(others) < r.minHealthy {
+			short = append(short, fmt.Sprintf("%q with %s", service, cli.Pluralize(len(others), "healthy instance", "healthy instances")))
+		}
+	}
+	if len(short) > 0 {
+		return declinef("draining %s would leave service %s; add instances, or lower -min-healthy from %d",
+			name, health.FormatNames(short), r.minHealthy)
+	}
+	return nil
+}
+
+// checkRemovable fails unless the cluster can do without the named node.
+func (r *roller) checkRemovable(ctx context.Context, m *membership, name string, h *nodeHealth, instances map[string][]string) error {
+	if err := r.checkFailureTolerance(m, name); err != nil || h.isDrained() {
+		return err
+	}
+	return r.checkMinHealthy(ctx, name, h.baseline(), instances)
+}
