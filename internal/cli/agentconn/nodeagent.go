@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"net"
 	"net/http"
@@ -33,17 +34,31 @@ type Agent struct {
 // selfTimeout is the timeout for reading /v1/agent/self.
 const selfTimeout = 5 * time.Second
 
-// AgentAt returns the agent at an address that the operator gave; "" is the agent used last. Client must have been
-// called.
+// AgentAt returns the agent at an address that the operator gave; "" is the agent used last or, if that is
+// unreachable, the next configured one that responds. Client must have been called.
 func (c *Conn) AgentAt(ctx context.Context, address string) (*Agent, error) {
 	if address == "" {
-		address = c.Address()
+		return c.findReachableAgent(ctx)
 	}
 	list, err := c.Endpoints([]string{address})
 	if err != nil {
 		return nil, err
 	}
 	return fetchAgentInfo(ctx, list[0])
+}
+
+// findReachableAgent fails over like any request, but returns an agent whose own requests do not.
+func (c *Conn) findReachableAgent(ctx context.Context) (agent *Agent, err error) {
+	endpoints, first := c.endpointPerAgent(c.agents), c.agents.current()
+	for i := range endpoints {
+		index := (first + i) % len(endpoints)
+		c.agents.setCurrent(index)
+		agent, err = fetchAgentInfo(ctx, endpoints[index])
+		if _, unreachable := errors.AsType[*unreachableError](err); !unreachable || ctx.Err() != nil {
+			break
+		}
+	}
+	return agent, err
 }
 
 // fetchAgentInfo reads the settings of the agent at e.

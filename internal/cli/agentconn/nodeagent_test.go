@@ -1,6 +1,36 @@
 package agentconn
 
-import "testing"
+import (
+	"net/http"
+	"slices"
+	"testing"
+)
+
+// TestAgentAtFailsOver checks that the agent used last may have stopped since, and that no other error is hidden.
+func TestAgentAtFailsOver(t *testing.T) {
+	down := startRecordingServer(t, nil, http.NotFound)
+	up := startRecordingServer(t, nil, respondWith(http.StatusOK, `{"Config": {"NodeName": "up"}}`))
+	denying := startRecordingServer(t, nil, respondWith(http.StatusForbidden, "Permission denied"))
+	down.Close()
+	for _, c := range []struct {
+		addresses []string
+		usedLast  int
+		ok        bool
+	}{
+		{[]string{down.URL, up.URL}, 0, true},
+		{[]string{up.URL, denying.URL, down.URL}, 2, true},
+		{[]string{denying.URL, up.URL}, 0, false},
+		{[]string{down.URL, down.URL}, 1, false},
+	} {
+		conn := openTestConn(t, nil)
+		conn.agents, _ = conn.newAgentPool(c.addresses)
+		conn.agents.currentIndex = c.usedLast
+		agent, err := conn.AgentAt(t.Context(), "")
+		if (err == nil) != c.ok || c.ok && !slices.Equal([]string{agent.Address, conn.Address()}, []string{up.URL, up.URL}) {
+			t.Errorf("%+v: AgentAt = %+v, %v; agent used last = %s", c, agent, err, conn.Address())
+		}
+	}
+}
 
 // TestAPIAddressOnHost checks that a token is never sent without TLS because an address has no port.
 func TestAPIAddressOnHost(t *testing.T) {

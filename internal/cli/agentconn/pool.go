@@ -85,10 +85,19 @@ func (c *Conn) newAgentPool(addresses []string) (*agentPool, error) {
 func (a *agentPool) baseURL() string { return a.list[0].base.String() }
 
 // currentAddress returns the address of the agent used last.
-func (a *agentPool) currentAddress() string {
+func (a *agentPool) currentAddress() string { return a.list[a.current()].address }
+
+// current returns the index of the agent used last.
+func (a *agentPool) current() int {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	return a.list[a.currentIndex].address
+	return a.currentIndex
+}
+
+func (a *agentPool) setCurrent(index int) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	a.currentIndex = index
 }
 
 // addresses returns the addresses of all agents.
@@ -103,15 +112,11 @@ func (a *agentPool) addresses() []string {
 // sendWithFailover sends req to the agent used last and, while agents are unreachable, tries each of the others once. A
 // request that may have arrived is retried only if it is a read.
 func (a *agentPool) sendWithFailover(req *http.Request) (*http.Response, error) {
-	a.mu.Lock()
-	first := a.currentIndex
-	a.mu.Unlock()
+	first := a.current()
 	var failures []error
 	for i := range a.list {
 		index := (first + i) % len(a.list)
-		a.mu.Lock()
-		a.currentIndex = index
-		a.mu.Unlock()
+		a.setCurrent(index)
 		attempt, err := a.list[index].retargetRequest(req, a.list[0].base, i > 0)
 		if err != nil {
 			return nil, err

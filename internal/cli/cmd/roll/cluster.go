@@ -192,10 +192,6 @@ func (c *httpCluster) listHealthyInstances(ctx context.Context, service string) 
 
 // findAgent returns a node's agent. It is looked up every time, because the agent that relays requests restarts too.
 func (c *httpCluster) findAgent(ctx context.Context, n node) (*agentconn.Agent, error) {
-	// This request fails over to an agent that is up.
-	if _, err := c.api.Get(ctx, "/v1/status/leader", client.Options{}, nil); err != nil {
-		return nil, err
-	}
 	queried, err := c.conn.AgentAt(ctx, "")
 	if err != nil {
 		return nil, err
