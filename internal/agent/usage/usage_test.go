@@ -111,7 +111,7 @@ func TestTableKeepsHeavyGroupsAndNeverOvercounts(t *testing.T) {
 		}
 		// A group that starts late and grows slowly competes with established ones and with a flood of new ones.
 		for i := range api.MaxTopRows {
-			add("early"+strconv.Itoa(i), r.Uint64N(20))
+			add("early"+strconv.Itoa(i), 10+r.Uint64N(10))
 		}
 		for i := range 30_000 {
 			if add(strconv.Itoa(i), 1); r.IntN(150) == 0 {
@@ -139,7 +139,7 @@ func TestDistinctNamesDoNotGrowMemory(t *testing.T) {
 		for i := from; i < to; i++ {
 			name := strconv.Itoa(i)
 			s.cfg.Meter.Count(api.UsageKey{Token: "secret-" + name, Node: "n", Address: "a", KeyPrefix: name}, oneRead)
-			if i%50_000 == 0 {
+			if i%10_000 == 0 && i < 500_000 { // the second half stays in the Meter
 				s.addOwnCounts()
 			}
 		}
