@@ -101,6 +101,7 @@ var everyPage = []struct{ name, path string }{
 	{"events", "events"}, {"raft", "raft"}, {"contexts", "contexts"}, {"sessions", "sessions"},
 	{"acl", "acl"}, {"mesh", "mesh"}, {"traffic", "mesh/db"},
 	{"peerings", "peerings"}, {"peering", "peerings/east"}, {"imported", "peerings/east/billing"},
+	{"top", "top"},
 }
 
 var states = []struct {
@@ -176,6 +177,9 @@ func TestSubpageAndDialogScreens(t *testing.T) {
 		{"enter-a-token", "acl", []string{"A", "s", "e", "c"}},
 		{"mesh-traffic", "mesh", []string{"enter"}},
 		{"mesh-settings", "mesh", []string{"end", "y"}},
+		{"top-sorted", "top", []string{"s", "s", "s", "s"}},
+		{"top-limit", "top", []string{"B", "enter", "enter"}},
+		{"top-lift", "top", []string{"down", "down", "U"}},
 		{"break-lock-of-key", "kv/locks/deploy", []string{"u"}},
 	} {
 		t.Run(c.name, func(t *testing.T) {

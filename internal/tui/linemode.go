@@ -279,9 +279,12 @@ func (r *lineMode) doNamedAction(ctx context.Context, text string) {
 		r.m.detailWatcher.watchNow()
 		r.waitUntilLoaded(ctx)
 	}
-	before := r.m.history.current
+	before, path := r.m.history.current, r.m.history.current.page.Path()
 	r.applyEffect(ctx, r.m.history.current.page.Do(r.m.pageEnv(), b.Action))
 	if r.m.history.current != before {
+		r.printPage()
+	} else if (b.Action == ui.Group || b.Action == ui.Sort) && before.page.Path() != path {
+		r.waitUntilLoaded(ctx)
 		r.printPage()
 	}
 }

@@ -433,7 +433,7 @@ func TestCommandLine(t *testing.T) {
 	d.press("enter")
 	d.assertShows("Services")
 	d.press(":")
-	d.assertShows("services        recent", "overview page", "at TIME")
+	d.assertShows("services        recent", "overview page", "search TEXT")
 	d.press("down")
 	d.press("enter")
 	d.assertShows("serfHealth")

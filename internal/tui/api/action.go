@@ -70,6 +70,10 @@ func ExecuteAction(ctx context.Context, c *Client, agent source.Agent, nodeClien
 		return sendPut(ctx, c, "/v1/session/destroy/"+url.PathEscape(a.ID), nil, "session "+a.ID+" destroyed")
 	case source.ReleaseLock:
 		return c.releaseLock(ctx, a)
+	case source.SetLimit:
+		return c.setLimit(ctx, a)
+	case source.LiftLimit:
+		return c.liftLimit(ctx, a)
 	default:
 		return "", &source.Problem{Kind: source.Rejected, Text: fmt.Sprintf("unsupported action %T", a), At: c.Now()}
 	}

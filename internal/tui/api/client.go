@@ -67,7 +67,7 @@ const StreamPath = "/v1/ctl/stream"
 // is not 2xx or there is no response, the error is a *Problem; the headers are returned in any
 // case.
 func (c *Client) Request(ctx context.Context, method, path string, query url.Values, body []byte) (*http.Response, error) {
-	return client.NewHTTP(c.send, client.ErrorFormat{Status: c.problemFromResponse}).Open(ctx, method, path, query, body)
+	return c.typedClient().Open(ctx, method, path, query, body)
 }
 
 // HealthClient returns a client for package clusterhealth.

@@ -48,6 +48,7 @@ func newSections(m *Model) []section {
 		newLogSection(m),
 		newLoaderSection(m, &datacenterLoader{}, source.SectionDatacenters, func(s *source.State) *source.Datacenters { return &s.Datacenters }),
 		newLoaderSection(m, &peeringLoader{}, source.SectionPeerings, func(s *source.State) *source.Peerings { return &s.Peerings }),
+		newLoaderSection(m, &topLoader{}, source.SectionTop, func(s *source.State) *source.Top { return &s.Top }),
 		newEventsSection(m),
 		newTrafficSection(m),
 		newGapsSection(m),

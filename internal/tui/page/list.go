@@ -87,11 +87,7 @@ func (l *List[T]) DoCommonAction(_ *Env, a ui.Action) (e Effect, ok bool) {
 			return Effect{}, false
 		}
 		l.onlyProblems = !l.onlyProblems
-		if l.onlyProblems {
-			l.Table.SetRowPredicate(l.IsProblem)
-		} else {
-			l.Table.SetRowPredicate(nil)
-		}
+		l.ApplyProblemFilter()
 		return Effect{}, true
 	case ui.ShowJSON, ui.ShowYAML, ui.Describe:
 		r, ok := l.Table.Selected()
@@ -101,6 +97,15 @@ func (l *List[T]) DoCommonAction(_ *Env, a ui.Action) (e Effect, ok bool) {
 		return OpenAsText(l.Table.SelectedID(), r, a), true
 	default:
 		return Effect{}, false
+	}
+}
+
+// ApplyProblemFilter applies the "show only problems" setting to Table. A page calls it after replacing the table.
+func (l *List[T]) ApplyProblemFilter() {
+	if l.onlyProblems {
+		l.Table.SetRowPredicate(l.IsProblem)
+	} else {
+		l.Table.SetRowPredicate(nil)
 	}
 }
 

@@ -15,6 +15,7 @@ import (
 	"github.com/ctl-sh/ctl/internal/tui/pages/mesh"
 	"github.com/ctl-sh/ctl/internal/tui/pages/peerings"
 	"github.com/ctl-sh/ctl/internal/tui/pages/sessions"
+	"github.com/ctl-sh/ctl/internal/tui/pages/top"
 	"github.com/ctl-sh/ctl/internal/tui/ui"
 	"github.com/ctl-sh/ctl/internal/util/suggest"
 )
@@ -75,6 +76,7 @@ func allScreens() []screenDef {
 		{"acl", "ACLs", []string{"access", "tokens", "token", "policies", "policy", "roles", "role"}, func(rest string) (page.Page, error) { return acl.New(rest), nil }},
 		{"mesh", "service mesh", []string{"intentions", "intention", "config", "traffic", "calls"}, func(rest string) (page.Page, error) { return mesh.New(rest), nil }},
 		{"peerings", "peerings", []string{"peering", "peers", "peer"}, func(rest string) (page.Page, error) { return peerings.New(rest, Open), nil }},
+		{"top", "top callers", []string{"load", "callers", "limits"}, top.Open},
 		{searchName, "search", []string{"find"}, func(rest string) (page.Page, error) { return newSearchPage(rest), nil }},
 	}
 }

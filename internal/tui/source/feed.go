@@ -78,6 +78,7 @@ const (
 	SectionACL
 	SectionMesh
 	SectionPeerings
+	SectionTop
 )
 
 // Interest is the data that is visible. The zero Interest is only the header.
@@ -98,6 +99,8 @@ type Interest struct {
 	Imported string
 	// Topology is the service whose mesh topology is visible, or "".
 	Topology string
+	// TopBy and TopSort are the grouping and the sort column for SectionTop.
+	TopBy, TopSort string
 	// LogLevel is the minimum level of the visible log, such as "info"; "" means no log.
 	LogLevel string
 }

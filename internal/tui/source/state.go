@@ -37,6 +37,7 @@ type State struct {
 	ACL         ACL
 	Mesh        Mesh
 	Peerings    Peerings
+	Top         Top
 	Log         Log
 	Datacenters Datacenters
 

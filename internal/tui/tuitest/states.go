@@ -40,6 +40,7 @@ func LiveState() *source.State {
 	addACLObjects(s)
 	addMeshObjects(s)
 	addPeerings(s)
+	addTop(s)
 	return s
 }
 
@@ -119,6 +120,28 @@ func addPeerings(s *source.State) {
 		{Node: "east-1", ID: "billing-1", Service: "billing", Address: "192.0.2.21", Port: 8080, Tags: []string{"v2"}, Health: api.Passing, Checks: check("east-1", api.Passing)},
 		{Node: "east-2", ID: "billing-2", Service: "billing", Address: "192.0.2.22", Port: 8080, Tags: []string{"v1"}, Health: api.Critical, Checks: check("east-2", api.Critical)},
 	}}
+}
+
+// addTop adds a caller of each kind, and a limit on one token.
+func addTop(s *source.State) {
+	const deploy, batch = "4b7c9a1e-2d3f-4a5b-8c6d-7e8f9a0b1c2d", "5c8d0b2f-3e4a-4b6c-9d7e-8f9a0b1c2d3e"
+	sample := api.Top{By: api.TopByCaller, Seconds: 60, Total: api.Usage{Reads: 3000, Bytes: 900_000}}
+	add := func(token, description, node, address string, u api.Usage) {
+		key := api.UsageKey{Token: token, Node: node, Address: address}
+		sample.Rows = append(sample.Rows, api.TopRow{UsageKey: key, Description: description, Usage: u})
+		sample.Total.Add(u)
+	}
+	add(deploy, "deploys of web", "client-1", "127.0.0.1", api.Usage{Reads: 600, Writes: 48_000, Bytes: 12 << 20})
+	add("", "", "client-2", "10.0.4.17", api.Usage{Reads: 54_000, Bytes: 5 << 20})
+	add(batch, "nightly export", "client-2", "unix", api.Usage{Reads: 300, Bytes: 90 << 20, Rejections: 7000})
+	add(api.AnonymousAccessorID, "", "server-1", "10.0.4.9", api.Usage{Reads: 1200, Bytes: 1 << 20, Blocking: 1200})
+	add(api.UnknownToken, "", "client-1", "10.0.4.30", api.Usage{Bytes: 9000, Rejections: 240})
+	add("9e0f1a2b-3c4d-4e5f-8a6b-7c8d9e0f1a2b", "", "client-1", api.AgentAddress, api.Usage{Reads: 12, Writes: 2})
+	for i := range sample.Rows {
+		sample.Rows[i].Share = sample.Rows[i].Load() / sample.Total.Load()
+	}
+	limit := api.Limit{LimitTarget: api.LimitTarget{Token: batch}, Rate: 5, Expires: Now().Add(42 * time.Minute)}
+	s.Top = source.Top{Status: readyStatus(), Sample: sample, Limits: []api.Limit{limit}}
 }
 
 // ACLEnabledState returns LiveState with ACLs enabled.
@@ -276,7 +299,7 @@ func addEventsAndLog(s *source.State) {
 
 func forEachSectionStatus(s *source.State, f func(*source.Status)) {
 	for _, st := range []*source.Status{&s.Cluster.Status, &s.Members.Status, &s.Services.Status, &s.Service.Status, &s.Nodes.Status, &s.Node.Status,
-		&s.Problems.Status, &s.KV.Status, &s.Key.Status, &s.Sessions.Status, &s.Mesh.Status, &s.Mesh.Topology.Status, &s.Peerings.Status, &s.Log.Status, &s.Datacenters.Status, &s.Recent.Status, &s.Traffic.Status} {
+		&s.Problems.Status, &s.KV.Status, &s.Key.Status, &s.Sessions.Status, &s.Mesh.Status, &s.Mesh.Topology.Status, &s.Peerings.Status, &s.Top.Status, &s.Log.Status, &s.Datacenters.Status, &s.Recent.Status, &s.Traffic.Status} {
 		f(st)
 	}
 	for p, l := range s.KV.Levels {
@@ -302,6 +325,7 @@ func EmptyState() *source.State {
 	s.Cluster.Leader, s.Cluster.LeaderName = "id-2", "server-2"
 	s.Service.Name, s.Node.Name = "web", "client-2"
 	s.Peerings.Service = source.ImportedService{Of: "east/billing", Status: readyStatus()}
+	s.Top.Sample.By = api.TopByCaller
 	s.KV.Levels = map[string]*source.Level{"": {Status: readyStatus()}}
 	s.Key.Key = "greeting"
 	return s

@@ -28,6 +28,7 @@ const (
 	LastView     Action = "last-view"
 	Sort         Action = "sort"
 	Reverse      Action = "reverse"
+	Group        Action = "group"
 	Wide         Action = "wide"
 	Problems     Action = "problems"
 	Find         Action = "filter"
@@ -60,6 +61,8 @@ const (
 	Maintain     Action = "maintenance"
 	Transfer     Action = "transfer-leader"
 	Join         Action = "join"
+	Limit        Action = "limit"
+	LiftLimit    Action = "lift-limit"
 	Save         Action = "save"
 	Switch       Action = "switch"
 	Retry        Action = "retry"
@@ -148,6 +151,7 @@ func DefaultKeys() *KeyMap {
 		{Problems, []string{"!"}, "show only problems", groupView, false},
 		{Sort, []string{"s"}, "sort by the next column", groupView, false},
 		{Reverse, []string{"S"}, "reverse the sort order", groupView, false},
+		{Group, []string{"tab"}, "group the top page by the next field", groupView, false},
 		{Wide, []string{"w"}, "toggle wide columns", groupView, false},
 		{Details, []string{"v"}, "expand, hide or show the details pane", groupView, false},
 		{ShowTopology, []string{"a"}, "show a service's mesh traffic and why connections fail", groupView, false},
@@ -179,6 +183,8 @@ func DefaultKeys() *KeyMap {
 		{Unlock, []string{"u"}, "break the lock on a key", groupActions, true},
 		{Transfer, []string{"T"}, "transfer leadership", groupActions, true},
 		{Join, []string{"i"}, "join an agent to the cluster", groupActions, true},
+		{Limit, []string{"B"}, "rate-limit a token or node", groupActions, true},
+		{LiftLimit, []string{"U"}, "lift a rate limit", groupActions, true},
 
 		{Search, []string{"ctrl+p", "ctrl+k"}, "search everywhere: services, nodes, checks, keys, sessions, pages", groupApp, false},
 		{Prompt, []string{":"}, "open the command prompt", groupApp, false},

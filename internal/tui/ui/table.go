@@ -131,6 +131,12 @@ func (t *Table[T]) ConfigureColumn(title string, width int, wide, hide bool) {
 	c.hidden = hide
 }
 
+// SortDescending sorts by the column with a title, largest first.
+func (t *Table[T]) SortDescending(title string) {
+	t.sortBy, t.reverse = t.columnIndex(title), true
+	t.filterAndSort()
+}
+
 // Set replaces the rows, which must be in their default order. The selection remains on its object, which stays visible
 // even if it no longer matches the filter: an object that changes often would otherwise disappear while the operator is
 // using it. DeletedSelection reports whether it no longer exists.

@@ -112,6 +112,7 @@ func TestEveryPageWithoutTheStream(t *testing.T) {
 		"peerings":                 {[]string{"partner", "ACTIVE"}, []string{no}},
 		"peerings/partner":         {[]string{"billing", "imported", "web", "exported"}, []string{no}},
 		"peerings/partner/billing": {[]string{"billing-1", "n7", "192.0.2.7:8080", "critical"}, []string{no}},
+		"top":                      {[]string{"do not count requests"}, []string{"do not count requests"}},
 		"contexts":                 {[]string{"east", "west"}, []string{"(none)", "not available from this agent"}},
 	}
 	for _, name := range pages.ScreenNames() {
