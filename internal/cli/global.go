@@ -37,6 +37,15 @@ func (c *enumFlag) Set(s string) error {
 	return nil
 }
 
+// EnumFlag adds a flag that sets *value to one of allowed. The first is the default. Help and completion list them.
+func EnumFlag(cmd *cobra.Command, value *string, name, usage string, allowed []string) {
+	*value = allowed[0]
+	flag := &enumFlag{value: *value, allowed: allowed, onSet: func(s string) { *value = s }}
+	cmd.Flags().Var(flag, name, usage+": "+strings.Join(allowed, ", "))
+	// This fails only if the flag does not exist.
+	_ = cmd.RegisterFlagCompletionFunc(name, cobra.FixedCompletions(allowed, cobra.ShellCompDirectiveNoFileComp))
+}
+
 func (f *Factory) addGlobalFlags(root *cobra.Command) {
 	flags := root.PersistentFlags()
 	add := func(name, usage string, c *enumFlag) {

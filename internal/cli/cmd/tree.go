@@ -109,6 +109,7 @@ func topLevelCommands(f *cli.Factory) []topLevelCommand {
 		{[]string{"session", "sessions"}, session.NewCommand},
 		{[]string{"snapshot"}, snapshot.NewCommand},
 		{[]string{"tls"}, tlscmd.NewCommand},
+		{[]string{"top"}, dashboard.NewTopCommand},
 		{[]string{"troubleshoot"}, why.NewTroubleshootCommand},
 		{[]string{"validate"}, validate.NewCommand},
 		{[]string{"wait"}, wait.NewCommand},
@@ -125,7 +126,7 @@ func topLevelCommands(f *cli.Factory) []topLevelCommand {
 var helpGroups = []struct{ title, featured, others string }{
 	{"Get started", "agent demo init", "completion context join validate version"},
 	{"Inspect", "dashboard members", "changes info rtt"},
-	{"Troubleshoot", "check doctor health why", "debug limit logs monitor"},
+	{"Troubleshoot", "check doctor health why", "debug limit logs monitor top"},
 	{"KV", "kv lock", "event session watch"},
 	{"Services", "services", "catalog drain maint query"},
 	{"Mesh", "connect intention", "config peering"},

@@ -366,7 +366,6 @@ func TestSuggestionsForOtherToolsNames(t *testing.T) {
 	for typed, want := range map[string]string{
 		"log":           "ctl logs or ctl monitor",
 		"nodes":         "ctl catalog nodes or ctl members",
-		"top":           "ctl dashboard",
 		"kv list":       "ctl kv ls",
 		"kv rename a b": "ctl kv mv",
 		"list-peers":    "ctl operator raft list-peers",

@@ -1,4 +1,4 @@
-// Package dashboard implements the command that opens the dashboard (package tui) for the configured cluster.
+// Package dashboard implements the commands that open the dashboard (package tui): `ctl dashboard` and `ctl top`.
 //
 // It detects the terminal's capabilities, selects the context with its protection, and starts the source that watches
 // the cluster. Package tui decides what is shown and which actions are available.
@@ -58,7 +58,7 @@ func NewCommand(f *cli.Factory) *cobra.Command {
 	o := &options{f: f}
 	cmd := &cobra.Command{
 		Use:        "dashboard [options] [PAGE[/NAME]]",
-		SuggestFor: []string{"top", "ui"},
+		SuggestFor: []string{"ui"},
 		Aliases:    []string{"dash"},
 		Short:      "Monitor and operate the cluster from the terminal",
 		Long: `Monitor and operate the cluster in a terminal dashboard. It shows the leader,
@@ -92,30 +92,45 @@ ctl dash --print-schema > dashboard.schema.json`,
 			}
 			return nil
 		},
-		RunE: func(cmd *cobra.Command, args []string) error { return o.run(cmd.Context(), cmd, args) },
+		RunE: func(cmd *cobra.Command, args []string) error {
+			return o.run(cmd.Context(), func() (page.Page, error) {
+				start, err := pages.Open(append(args, "overview")[0])
+				if err != nil {
+					return nil, cli.Usagef(cmd, "%w", err)
+				}
+				return start, nil
+			})
+		},
 		ValidArgsFunction: func(*cobra.Command, []string, string) ([]cobra.Completion, cobra.ShellCompDirective) {
 			return pages.ScreenNames(), cobra.ShellCompDirectiveNoFileComp | cobra.ShellCompDirectiveNoSpace
 		},
 	}
 	flags := cmd.Flags()
 	flags.BoolVar(&o.once, "once", false, "print the page once and exit")
-	flags.BoolVar(&o.plain, "plain", false, "print line by line with numbered choices, for screen readers and simple terminals")
 	flags.BoolVar(&o.noStream, "no-stream", false, "use blocking queries even if the agent supports streaming")
-	flags.BoolVar(&o.readOnly, "read-only", false, "disable all actions that change the cluster")
 	flags.BoolVar(&o.printKeys, "print-keys", false, "print the keyboard shortcuts and exit")
 	flags.BoolVar(&o.schema, "print-schema", false, "print the JSON Schema for dashboard.json and exit")
+	o.addSharedFlags(cmd)
+	return cmd
+}
+
+// addSharedFlags adds the flags of every command that opens the dashboard.
+func (o *options) addSharedFlags(cmd *cobra.Command) {
+	flags := cmd.Flags()
+	flags.BoolVar(&o.plain, "plain", false, "print line by line with numbered choices, for screen readers and simple terminals")
+	flags.BoolVar(&o.readOnly, "read-only", false, "disable all actions that change the cluster")
 	flags.BoolVar(&o.ascii, "ascii", false, "use only ASCII characters")
 	flags.BoolVar(&o.noMouse, "no-mouse", false, "do not capture the mouse")
 	flags.StringVar(&o.theme, "theme", "", "color theme `NAME`: "+strings.Join(ui.ThemeNames(), ", "))
 	// This fails only if the flag does not exist.
 	_ = cmd.RegisterFlagCompletionFunc("theme", cobra.FixedCompletions(ui.ThemeNames(), cobra.ShellCompDirectiveNoFileComp))
-	o.format = f.Output(cmd)
-	o.conn = f.ConnectServer(cmd)
+	o.format = o.f.Output(cmd)
+	o.conn = o.f.ConnectServer(cmd)
 	cli.UseDetailedExitCodes(cmd)
-	return cmd
 }
 
-func (o *options) run(ctx context.Context, cmd *cobra.Command, args []string) error {
+// run shows the dashboard, starting with the page that openStartPage returns.
+func (o *options) run(ctx context.Context, openStartPage func() (page.Page, error)) error {
 	defer relaxGCDuringStartup()()
 	if o.schema { // before the settings are read, because the schema helps to correct them
 		return o.writeSchema()
@@ -131,13 +146,9 @@ func (o *options) run(ctx context.Context, cmd *cobra.Command, args []string) er
 	if o.printKeys {
 		return o.printKeyBindings(keys)
 	}
-	path := "overview"
-	if len(args) > 0 {
-		path = args[0]
-	}
-	start, err := pages.Open(path)
+	start, err := openStartPage()
 	if err != nil {
-		return cli.Usagef(cmd, "%w", err)
+		return err
 	}
 	target, err := o.conn.Target()
 	if err != nil {
