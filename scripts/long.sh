@@ -15,6 +15,7 @@ chaos       go run ./internal/test/chaos/cmd -cycles 200            # 200 rounds
 datacenters go run ./internal/test/chaos/datacenters/cmd -runs 10   # partitions between two and three datacenters that are 40 ms apart (requires root on Linux)
 powercuts   go run ./internal/test/chaos/cmd -powercuts 200        # power loss on one or all servers (requires root and loop devices)
 upgrade     ./scripts/upgrade.sh                               # rolling upgrades from an older version, servers first and clients first (requires curl and dig)
+roll        ./scripts/roll.sh                                  # an upgrade of eight agents with ctl roll under load, also when it is killed and resumed (requires root on Linux)
 outage      go test ./internal/test/e2e/outage -count=1 -timeout=1h -long -v        # output of dash, doctor and check 2, 10 and 60 s after a fault
 snapshots   go run ./internal/test/bench/cmd snapshots            # save and restore a 1 GiB snapshot: time, memory and concurrent write rate (requires 8 GiB of disk and memory)
 mesh        go run ./internal/test/bench/cmd mesh                # time for an instance change to reach downstream proxies, with 5,000 services and 100 proxies
