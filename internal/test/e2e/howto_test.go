@@ -107,7 +107,7 @@ var otherPages = map[string]string{
 	"health-checks.md":             "scripts services",
 	"integrations.md":              "package compat/apps",
 	"intentions.md":                "script connect/intentions",
-	"limit-a-caller.md":            "scripts operator/limit, datacenters/limit",
+	"limit-a-caller.md":            "scripts operator/top, operator/limit, datacenters/limit",
 	"wan-federation.md":            "script datacenters/forward",
 	"declarative-configuration.md": "script native/files, package e2e/manifest",
 	"mesh-gateways.md":             "script datacenters/gateways",
