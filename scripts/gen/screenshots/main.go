@@ -15,13 +15,14 @@ import (
 	"path/filepath"
 	"strconv"
 	"strings"
+	"sync"
 	"syscall"
 	"time"
 )
 
 // screenshot is a page of the dashboard.
 type screenshot struct {
-	name, path string
+	name, path string // without a path, name is a command that opens the page
 	// steps are keys to press, by their names in tmux, and texts to wait for, after a "?". An empty one
 	// waits until all data has arrived.
 	steps []string
@@ -35,6 +36,30 @@ var screenshots = []screenshot{
 	{"sessions", "sessions", []string{"?stocktaking", "?newsletter", "", "u", "?Break lock"}},
 	{"mesh", "mesh", []string{"?payments", "?service-defaults", "g"}},
 	{"past", "overview", []string{"?orders", "", "<", "?go live", "<"}},
+	{"top", "", []string{"?per second"}}, // last, because its writes would appear on the other pages
+}
+
+// command returns the arguments that open the page, and the title of its window.
+func (p screenshot) command() (args, title string) {
+	if p.path == "" {
+		return p.name, "ctl " + p.name
+	}
+	return "dash " + p.path, "ctl dash: " + p.name
+}
+
+// startWriteLoop starts a client that writes one key in a loop, for `ctl top` to find. stop ends it.
+func startWriteLoop(ctx context.Context, binary string) (stop func()) {
+	ctx, cancel := context.WithCancel(ctx)
+	var loop sync.WaitGroup
+	loop.Go(func() {
+		for ctx.Err() == nil {
+			_ = exec.CommandContext(ctx, binary, "kv", "put", "jobs/import/progress", "1").Run() // the next may succeed
+		}
+	})
+	return func() {
+		cancel()
+		loop.Wait()
+	}
 }
 
 // size is the size of a terminal.
@@ -78,19 +103,26 @@ func run(ctx context.Context) (err error) {
 	if err := os.MkdirAll(flag.Arg(0), 0o755); err != nil {
 		return err
 	}
+	stopWrites := func() {}
+	defer func() { stopWrites() }()
 	for _, p := range screenshots {
+		if *only != "" && *only != p.name {
+			continue
+		}
+		if p.name == "top" {
+			stopWrites = startWriteLoop(ctx, binary)
+			time.Sleep(20 * time.Second) // rates are averages over a minute
+		}
+		_, title := p.command()
 		for _, th := range themes {
 			for _, s := range sizes {
-				if *only != "" && *only != p.name {
-					continue
-				}
 				name := fmt.Sprintf("%s-%dx%d-%s", p.name, s.columns, s.lines, th.name)
 				t := terminal{dir: dir, name: name, size: s, theme: th}
 				screen, err := t.captureScreen(ctx, binary, p)
 				if err != nil {
 					return fmt.Errorf("capture %s: %w", p.name, err)
 				}
-				if err := os.WriteFile(filepath.Join(flag.Arg(0), name+".svg"), []byte(renderSVG("ctl dash: "+p.name, screen, s, th)), 0o644); err != nil {
+				if err := os.WriteFile(filepath.Join(flag.Arg(0), name+".svg"), []byte(renderSVG(title, screen, s, th)), 0o644); err != nil {
 					return err
 				}
 			}
@@ -122,7 +154,8 @@ func (t *terminal) runTmux(ctx context.Context, args ...string) (string, error) 
 func (t *terminal) captureScreen(ctx context.Context, binary string, p screenshot) (string, error) {
 	// The options must be set before the dashboard starts, because it queries the colors. tmux responds with its
 	// window's default colors, and keeps 24-bit colors.
-	line := fmt.Sprintf("exec env -u TMUX TERM=xterm-256color COLORTERM=truecolor %q dash %s", binary, p.path)
+	args, _ := p.command()
+	line := fmt.Sprintf("exec env -u TMUX TERM=xterm-256color COLORTERM=truecolor %q %s", binary, args)
 	_, err := t.runTmux(ctx, "start-server", ";", "set-option", "-g", "exit-empty", "off", ";",
 		"set-option", "-g", "window-style", "fg="+t.text+",bg="+t.background, ";",
 		"new-session", "-d", "-x", strconv.Itoa(t.columns), "-y", strconv.Itoa(t.lines), line)
