@@ -48,7 +48,7 @@ func Open(path string) (page.Page, error) {
 // New returns the page for valid options.
 func New(o Options) page.Page {
 	p := &topPage{Options: o, report: NewReport(&source.Top{}, 0)}
-	p.Subject = page.NewSubject("requests", "Nothing was counted for this grouping in the last minute.", "operator:read")
+	p.Subject = page.NewSubject("requests", "None were counted in the last minute.", "operator:read")
 	p.SectionStatus = func(s *source.State) source.Status {
 		st := s.Top.Status
 		if st.Phase == source.Ready && s.Top.Sample.By != p.By {
