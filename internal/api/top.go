@@ -85,7 +85,7 @@ func (u Usage) Column(name string) float64 {
 type UsageKey struct {
 	// Token is an AccessorID, or "unknown" for invalid tokens. It is empty for DNS queries and if ACLs are disabled.
 	Token string `json:",omitempty"`
-	// Node is the name of the agent that received the requests.
+	// Node is the name of the agent that received the requests, followed by " (remote)" if it is in another datacenter.
 	Node string `json:",omitempty"`
 	// Address is the client's IP address, "unix" for a Unix socket, or "agent" for the agent's own requests.
 	Address string `json:",omitempty"`

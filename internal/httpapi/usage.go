@@ -18,6 +18,9 @@ func (m *Mux) countResponse(x *exchange, a *encodedResponse) {
 	if m.cfg.Count == nil || x.forwarded || a.oversizeBytes > 0 { // an oversized response is requested again
 		return
 	}
+	if x.fromAgent && x.hops > 0 && x.wire.Agent == "" && x.wire.Path == "/v1/status/leader" {
+		return // a liveness probe of a connection, which has no caller
+	}
 	u := api.Usage{Bytes: uint64(len(a.body))}
 	if x.req != nil {
 		u.Bytes += uint64(len(x.req.Body))
@@ -68,6 +71,9 @@ func (m *Mux) usageKey(x *exchange) api.UsageKey {
 	}
 	if x.wire != nil && x.hops > 0 {
 		k.Node = x.wire.Agent
+		if x.wire.Remote || x.wire.From == FromSecondary {
+			k.Node += " (remote)" // a node in this datacenter may have the same name
+		}
 	}
 	k.Token = cmp.Or(k.Token, acl.AnonymousSecret)
 	if x.route != nil {

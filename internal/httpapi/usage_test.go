@@ -69,3 +69,25 @@ func TestRequestsCountOnceWhereTheyAreAnswered(t *testing.T) {
 		t.Errorf("the agent's own request: got %q, want %q", got, want)
 	}
 }
+
+func TestUsageNamesTheNodeOfForwardedRequests(t *testing.T) {
+	t.Parallel()
+	var got []string
+	server := newMux(t, Config{
+		NodeName: "s1",
+		Count:    func(k api.UsageKey, _ api.Usage) { got = append(got, k.Node) },
+		Routes: []Route{{
+			Method:  http.MethodGet,
+			Pattern: "/v1/status/leader",
+			Where:   Server,
+			Handle:  func(context.Context, *Request) (*Response, error) { return nil, nil },
+		}},
+	})
+	for _, req := range []WireRequest{{Agent: "c1"}, {Agent: "c1", Remote: true}, {FromAgent: true}} {
+		req.Method, req.Path, req.Hops = http.MethodGet, "/v1/status/leader", 1
+		server.ServeWire(t.Context(), &req)
+	}
+	if got, want := strings.Join(got, ", "), "c1, c1 (remote)"; got != want { // the last is a liveness probe
+		t.Errorf("got %q, want %q", got, want)
+	}
+}
