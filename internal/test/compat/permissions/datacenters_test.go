@@ -123,7 +123,7 @@ func (r row) isAgentLocal() bool {
 }
 
 // volatilePattern matches response fields that differ between two requests.
-var volatilePattern = regexp.MustCompile(`"(Create|Modify|Lock)?Index":\d+|"[^"]*(ID|Time|Now|Credential|Last[A-Za-z]*|StableSince|Hash)":("[^"]*"|\d+)|[0-9a-f]{8}-[0-9a-f-]{27}|"LTime":\d+|"RoundTrip":[^,}]+`)
+var volatilePattern = regexp.MustCompile(`"(Create|Modify|Lock)?Index":\d+|"[^"]*(ID|Time|Now|Expires|Credential|Last[A-Za-z]*|StableSince|Hash)":("[^"]*"|\d+)|[0-9a-f]{8}-[0-9a-f-]{27}|"LTime":\d+|"RoundTrip":[^,}]+`)
 
 // normalizedResponse sends a row's request to an agent and returns the response without volatile fields.
 func (a *agent) normalizedResponse(r row, address, path string) string {
@@ -134,6 +134,11 @@ func (a *agent) normalizedResponse(r row, address, path string) string {
 	text := got.text
 	if !json.Valid([]byte(text)) && len(text) > 500 {
 		text = "a snapshot"
+	}
+	if strings.HasPrefix(r.path, "/v1/ctl/top") && got.status == http.StatusOK {
+		// Each request changes the counts. Only dc2 has received requests for its node n1.
+		top := to.send(managementToken, r.method, strings.Replace(path, "by=route", "by=node", 1), "", "", false)
+		text = fmt.Sprint("lists n1: ", strings.Contains(top.text, `"Node":"n1"`))
 	}
 	return fmt.Sprintf("%d %s", got.status, volatilePattern.ReplaceAllString(text, ""))
 }
