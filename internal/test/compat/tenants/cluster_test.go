@@ -28,6 +28,7 @@ const (
 	secretPrefix    = "5ec2e700-"
 	managementToken = secretPrefix + "0000-4000-8000-000000000001"
 	victimToken     = secretPrefix + "0000-4000-8000-000000000002"
+	victimAccessor  = secretPrefix + "0000-4000-8000-000000000004"
 	attackerToken   = "a77ac000-0000-4000-8000-000000000001"
 )
 
@@ -38,6 +39,9 @@ var agentNames = []string{"victim-server", "victim-client"}
 type caller struct {
 	name, token, rules string
 	readsAll           bool // is allowed to read the victim's objects, so only tokens and private keys are canaries
+	// readsOperator is set if the caller has operator:read. It sends requests only to reportPaths, because other
+	// operator routes do not filter their responses.
+	readsOperator bool
 }
 
 var callers = []caller{
@@ -53,6 +57,12 @@ var callers = []caller{
 		token:    "a77ac000-0000-4000-8000-000000000003",
 		rules:    prefixRules("attacker", "write") + prefixRules("", "read"),
 		readsAll: true,
+	},
+	{
+		name:          "reads-operator",
+		token:         "a77ac000-0000-4000-8000-000000000004",
+		rules:         prefixRules("attacker", "write") + `operator = "read"`,
+		readsOperator: true,
 	},
 }
 
@@ -215,10 +225,13 @@ func startCluster(t *testing.T, binary string, hosts []string, corpus *corpus) *
 	}
 	for _, who := range append(slices.Clone(callers[1:]), victim) {
 		policy := encodeJSON(object{"Name": who.name, "Rules": who.rules})
-		token := encodeJSON(object{"SecretID": who.token, "Policies": []object{{"Name": who.name}}})
+		token := object{"SecretID": who.token, "Policies": []object{{"Name": who.name}}}
+		if who == victim {
+			token["AccessorID"], token["Description"] = victimAccessor, "canary-caller"
+		}
 		c.mustSendAll(managementToken, []request{
 			{method: "PUT", target: "/v1/acl/policy", body: policy},
-			{method: "PUT", target: "/v1/acl/token", body: token},
+			{method: "PUT", target: "/v1/acl/token", body: encodeJSON(token)},
 		})
 	}
 	c.mustSendAll(managementToken, corpus.objects["operator"])

@@ -167,6 +167,18 @@ func (c *corpus) loadOperations(t *testing.T) {
 	slices.SortStableFunc(c.operations, func(a, b *operation) int { return literal(b) - literal(a) })
 }
 
+// forCaller returns the corpus with only the seeds that a caller sends.
+func (c *corpus) forCaller(who caller) *corpus {
+	if !who.readsOperator {
+		return c
+	}
+	reports := *c
+	reports.seeds = slices.DeleteFunc(slices.Clone(c.seeds), func(s seed) bool {
+		return !slices.Contains(reportPaths, s.op.path)
+	})
+	return &reports
+}
+
 // loadPermissionSeeds adds the requests in permissions.txt as seeds, with the attacker owning the objects that they
 // name.
 func (c *corpus) loadPermissionSeeds(t *testing.T) {

@@ -14,6 +14,7 @@
 //   - a change of the victim's state, in the catalog or local to an agent, and any change by an anonymous caller
 //   - a canary in a response: a value that only the victim's objects contain and the attacker never sends
 //   - a successful request to a route that requires operator permissions
+//   - a name of the victim in a report on callers, limits or health, which one caller reads with operator:read
 //
 // It does not detect what can be inferred from status codes, indexes or timing. Consul's cascades are not violations,
 // so no object of the victim is on a node of the attacker or locked by one of its sessions.

@@ -215,9 +215,19 @@ const coordinateCanary = "0.0918273645"
 // canaryPattern matches the canaries of objects.txt.
 var canaryPattern = lazyregexp.New(`canary-[a-z-]+`)
 
+// reportPaths lists the routes that report on the whole datacenter. No request to them contains a name, so even the names
+// that the attacker knows must not be in a response.
+var reportPaths = []string{"/v1/ctl/limits", "/v1/ctl/top", "/v1/ctl/metrics/health"}
+
+// reportedNamePattern matches a JSON field or metric label with one of the victim's names, or with a client address,
+// which belongs to one of the victim's agents.
+var reportedNamePattern = lazyregexp.New(
+	`(?:"(Node|Service|KeyPrefix)": ?|[{,](node|member|service_name)=)"victim|"(Address)":`)
+
 // checkResponse returns the violations that a single response proves.
 func (c *cluster) checkResponse(who caller, r request, got response) (found []violation) {
-	if got.ok() && (r.op.privileged || r.op.isDelayed() && who.token == "") {
+	privileged := r.op.privileged && (!who.readsOperator || r.method != "GET")
+	if got.ok() && (privileged || r.op.isDelayed() && who.token == "") {
 		found = append(found, violation{effect: "was allowed to " + r.op.String()})
 	}
 	text := got.body
@@ -240,6 +250,11 @@ func (c *cluster) checkResponse(who caller, r request, got response) (found []vi
 		search("a value or payload", toBase64("canary"))
 		search("a coordinate", coordinateCanary)
 		search("a session ID", c.ids["secret-session-id"])
+	}
+	if !who.readsAll && got.ok() && slices.Contains(reportPaths, r.op.path) {
+		for _, match := range reportedNamePattern().FindAllSubmatch(text, -1) {
+			search(string(bytes.Join(match[1:], nil)), string(match[0]))
+		}
 	}
 	return found
 }

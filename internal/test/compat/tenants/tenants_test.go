@@ -79,7 +79,8 @@ func (res *results) markSeen(who caller, v violation) bool {
 
 // runEpisode sends the requests of an episode and reports each new violation.
 func (c *cluster) runEpisode(seed uint64, episode int, res *results) {
-	who, g := callers[episode%len(callers)], generator{c.corpus, rand.New(rand.NewPCG(seed, uint64(episode)))}
+	who := callers[episode%len(callers)]
+	g := generator{c.corpus.forCaller(who), rand.New(rand.NewPCG(seed, uint64(episode)))}
 	subscriber := generator{c.corpus, rand.New(rand.NewPCG(seed, ^uint64(episode)))}
 	subscriptions := make([]*streamapi.SubscribeRequest, episodeSubscriptions)
 	for i := range subscriptions {
@@ -237,11 +238,34 @@ func TestPermissions(t *testing.T) {
 	}
 }
 
+// testReportOracle verifies that each report has names to leak: it reads them with the management token.
+func (c *cluster) testReportOracle() {
+	for target, wants := range map[string][]string{
+		"/v1/ctl/limits":         {"read a token", "read canary-", "read Node"},
+		"/v1/ctl/top?by=token":   {"read a token", "read canary-"},
+		"/v1/ctl/top?by=node":    {"read Node"},
+		"/v1/ctl/top?by=address": {"read Address"},
+		"/v1/ctl/top?by=key":     {"read KeyPrefix"},
+		"/v1/ctl/top?by=service": {"read Service"},
+		"/v1/ctl/metrics/health": {"read canary-", "read member", "read node", "read service_name"},
+	} {
+		path, _, _ := strings.Cut(target, "?")
+		r := request{method: "GET", target: target, op: &operation{method: "GET", path: path}}
+		found := c.checkResponse(victim, r, c.send(managementToken, r))
+		for _, want := range wants {
+			if !slices.ContainsFunc(found, func(v violation) bool { return strings.HasPrefix(v.effect, want) }) {
+				c.t.Errorf("%s with the management token: the oracle reports no effect %q, only %v", target, want, found)
+			}
+		}
+	}
+}
+
 // testOracle verifies that the oracle can fail. It sends the seeds with the victim's names and the victim's token,
 // which is what an attacker could do if no permission were checked.
 func (c *cluster) testOracle() {
 	c.reset()
 	c.testSubscriptionOracle()
+	c.testReportOracle()
 	var effects []string
 	seeds := slices.CompactFunc(slices.Clone(c.corpus.seeds), func(a, b seed) bool { return reflect.DeepEqual(a, b) })
 	g := generator{c.corpus, rand.New(rand.NewPCG(0, 0))}
