@@ -91,14 +91,12 @@ func (t *targetFlags) limitedAccessors(ctx context.Context) (ids []string, err e
 	return ids, err
 }
 
-// explainFailure returns the error for a failed request. Agents without the route respond with 404, as others do for an
-// unknown target; a request for the list tells them apart.
-func explainFailure(ctx context.Context, conn *cli.Conn, action string, err error) error {
-	if client.StatusCode(err) == http.StatusNotFound {
-		if _, err := conn.API().Limits(ctx, client.Options{}); client.StatusCode(err) == http.StatusNotFound {
-			return cli.FailKindf(failure.Unsupported, "cannot %s: the agent or its servers do not support limits; upgrade "+
-				"them to this version of ctl", action)
-		}
+// explainFailure returns the error for a failed request. An older agent or leader responds with 404, as a current one
+// does for an unknown target. Only the text, which is part of the API, distinguishes them.
+func explainFailure(action string, err error) error {
+	if client.StatusCode(err) == http.StatusNotFound && strings.Contains(err.Error(), failure.TextInvalidPath) {
+		return cli.FailKindf(failure.Unsupported, "cannot %s: the agent or its servers do not support limits; upgrade "+
+			"them to this version of ctl", action)
 	}
 	return cli.Failf("cannot %s: %w", action, err)
 }
@@ -142,7 +140,7 @@ ctl limit set -accessor-id anonymous -rate 0`,
 		}
 		l, err := flags.conn.API().SetLimit(cmd.Context(), target, *rate, *ttl, client.Options{})
 		if err != nil {
-			return explainFailure(cmd.Context(), flags.conn, "set the limit", err)
+			return explainFailure("set the limit", err)
 		}
 		for _, warning := range l.Warnings {
 			cli.Warnf(cmd, "%s", warning)
@@ -175,7 +173,7 @@ This command is never rate-limited.`,
 			return err
 		}
 		if err := flags.conn.API().LiftLimit(cmd.Context(), target, client.Options{}); err != nil {
-			return explainFailure(cmd.Context(), flags.conn, "lift the limit", err)
+			return explainFailure("lift the limit", err)
 		}
 		return change.Record(cmp.Or(target.Token, target.Node), "Lifted the limit on %v", target)
 	}
@@ -222,7 +220,7 @@ without acl:read, and nodes are hidden without node:read.`,
 		_, err := cli.Read(cmd.Context(), watch, limitView, key, func(q *consulapi.QueryOptions) ([]api.Limit, *consulapi.QueryMeta, error) {
 			limits, err := conn.API().Limits(q.Context(), client.Options{})
 			if err != nil {
-				err = explainFailure(q.Context(), conn, "list the limits", err)
+				err = explainFailure("list the limits", err)
 			}
 			return limits, nil, err // a watch polls, because expiry does not end a blocking query
 		})
