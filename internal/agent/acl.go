@@ -13,6 +13,7 @@ import (
 	"github.com/ctl-sh/ctl/internal/cluster/roster"
 	"github.com/ctl-sh/ctl/internal/config"
 	"github.com/ctl-sh/ctl/internal/server"
+	"github.com/ctl-sh/ctl/internal/server/endpoint/tokenuseapi"
 	"github.com/ctl-sh/ctl/internal/state/acl"
 	"github.com/ctl-sh/ctl/internal/state/store"
 	"github.com/ctl-sh/ctl/internal/util/backoff"
@@ -24,6 +25,7 @@ import (
 type aclManager struct {
 	*auth.Resolver
 	tokens *auth.Store
+	uses   *tokenuseapi.Recorder // nil on clients
 	// enabledInConfig is whether the configuration enables ACLs. In that case there are no phases.
 	enabledInConfig bool
 }
@@ -56,8 +58,11 @@ func (a *Agent) initACLs(rt *config.Runtime) error {
 		Invalidate:      a.cache.InvalidateTokens,
 		ObserveResolve:  a.metrics.Sample("acl.ResolveToken").Since,
 	}
+	var uses *tokenuseapi.Recorder
 	if rt.Server {
-		c.DB, c.Reader = a.server.DB(), a.server.Reader()
+		uses = tokenuseapi.NewRecorder(a.server.DB(), client.New(a.apiWithCallerToken()),
+			rt.Datacenter, rt.PrimaryDatacenter, a.log)
+		c.DB, c.Reader, c.RecordUse = a.server.DB(), a.server.Reader(), uses.Record
 	}
 	resolver, err := auth.NewResolver(c)
 	if err != nil {
@@ -66,6 +71,7 @@ func (a *Agent) initACLs(rt *config.Runtime) error {
 	a.acls = &aclManager{
 		Resolver:        resolver,
 		tokens:          a.tokens,
+		uses:            uses,
 		enabledInConfig: rt.ACL.Enabled,
 	}
 	// Client agents need the phase before this server has read its state.
@@ -75,6 +81,11 @@ func (a *Agent) initACLs(rt *config.Runtime) error {
 		}
 	}
 	return nil
+}
+
+// tokensInPrimary reports whether only the primary datacenter, which is another one, stores tokens.
+func tokensInPrimary(rt *config.Runtime) bool {
+	return rt.ACL.Enabled && !rt.ACL.EnableTokenReplication && rt.PrimaryDatacenter != rt.Datacenter
 }
 
 func configuredTokens(rt *config.Runtime) auth.Tokens {

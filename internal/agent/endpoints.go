@@ -30,6 +30,7 @@ import (
 	"github.com/ctl-sh/ctl/internal/server/endpoint/preparedqueryapi"
 	"github.com/ctl-sh/ctl/internal/server/endpoint/sessionapi"
 	"github.com/ctl-sh/ctl/internal/server/endpoint/snapshotapi"
+	"github.com/ctl-sh/ctl/internal/server/endpoint/tokenuseapi"
 	"github.com/ctl-sh/ctl/internal/server/endpoint/topologyapi"
 	"github.com/ctl-sh/ctl/internal/server/endpoint/txnapi"
 	"github.com/ctl-sh/ctl/internal/server/leader"
@@ -149,6 +150,12 @@ func (a *Agent) newEndpoints(rt *config.Runtime, forwarder *forward.Forwarder) e
 		}),
 		operatorapi.New(d, operator),
 		limitapi.New(d, a.limitAPIConfig(rt)),
+		tokenuseapi.New(d, tokenuseapi.Config{
+			ACLsEnabled:     a.acls.Enabled,
+			TokensInPrimary: tokensInPrimary(rt),
+			Datacenters:     wan.datacenterNamesByDistance,
+			API:             client.New(a.apiWithCallerToken()),
+		}),
 		aclapi.New(d, aclapi.Config{
 			Enabled:           rt.ACL.Enabled,
 			DefaultAllow:      rt.ACLDefaultAllow(),

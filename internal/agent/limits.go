@@ -30,8 +30,8 @@ func (a *Agent) watchCallerLimits(ctx context.Context, ready func()) error {
 
 // limitAPIConfig returns the dependencies of the routes for limits on single tokens and nodes.
 func (a *Agent) limitAPIConfig(rt *config.Runtime) limitapi.Config {
-	c := limitapi.Config{ACLsEnabled: func() bool { return a.acls.Enabled() }, Member: a.lookupNodeNameHolder}
-	if rt.ACL.Enabled && !rt.ACL.EnableTokenReplication && rt.PrimaryDatacenter != rt.Datacenter {
+	c := limitapi.Config{ACLsEnabled: a.acls.Enabled, Member: a.lookupNodeNameHolder}
+	if tokensInPrimary(rt) {
 		c.PrimaryAPI = client.New(a.guard.CheckingTransport(a.apiWithCallerToken()))
 	}
 	return c

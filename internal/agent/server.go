@@ -148,6 +148,7 @@ func (a *Agent) newServerRole(rt *config.Runtime) (*role, error) {
 				{Name: "change stream", Run: hub.Run},
 				{Name: "history", Run: recorder.Run},
 				{Name: "usage", Run: usage.Run},
+				{Name: "token use recorder", Run: a.acls.uses.Run},
 				a.acls.phasePublisherComponent(s, a.lan, a.log),
 			},
 		),

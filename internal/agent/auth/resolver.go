@@ -58,6 +58,9 @@ type Config struct {
 	// DB and Reader are the state from which a server resolves tokens; nil on a client agent.
 	DB     *store.DB
 	Reader endpoint.Reader
+	// RecordUse, if set, is called when a token in DB is resolved, at most about once a minute for each. It must not
+	// block.
+	RecordUse func(accessor string, at time.Time)
 
 	// API reaches the agents that know the tokens that this one does not.
 	API *client.Client

@@ -6,6 +6,7 @@ import (
 	"reflect"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/ctl-sh/ctl/internal/server/endpoint"
@@ -35,6 +36,22 @@ type stateEntry struct {
 	parsed []rules.Policy // of the Set
 	// changed contains the channels that are closed when the token, or a source of its rules, changes.
 	changed []<-chan struct{}
+	// storedAccessor is set even for requests without a token, once the anonymous token exists.
+	storedAccessor string
+	// recorded is the last Unix time, in seconds, at which Config.RecordUse was called.
+	recorded atomic.Int64
+}
+
+// recordInterval is the number of seconds between two calls of Config.RecordUse for an entry.
+const recordInterval = 60
+
+// recordUse costs one atomic load for all but one request per interval.
+func (s *stateStoreTokens) recordUse(e *stateEntry, now time.Time) {
+	last := e.recorded.Load()
+	if now.Unix()/recordInterval != last/recordInterval && e.recorded.CompareAndSwap(last, now.Unix()) &&
+		s.cfg.RecordUse != nil && e.storedAccessor != "" {
+		s.cfg.RecordUse(e.storedAccessor, now)
+	}
 }
 
 func (e *stateEntry) isCurrent(now time.Time) bool {
@@ -52,7 +69,8 @@ func (s *stateStoreTokens) lookupSubject(ctx context.Context, token string) (*su
 	s.mu.RLock()
 	old := s.cached[token]
 	s.mu.RUnlock()
-	if old != nil && old.isCurrent(time.Now()) {
+	if now := time.Now(); old != nil && old.isCurrent(now) {
+		s.recordUse(old, now)
 		return &old.subject, nil
 	}
 	e, err := s.loadEntry(token)
@@ -88,6 +106,7 @@ func (s *stateStoreTokens) lookupSubject(ctx context.Context, token string) (*su
 	if full {
 		s.cfg.invalidateAll() // a change of the evicted tokens would not be noticed
 	}
+	s.recordUse(e, time.Now())
 	return &e.subject, nil
 }
 
@@ -106,7 +125,7 @@ func (s *stateStoreTokens) loadEntry(token string) (*stateEntry, error) {
 	case t == nil && secret != acl.AnonymousSecret, t != nil && t.Expired(time.Now()):
 		return nil, nil
 	case t != nil:
-		e.description = t.Description
+		e.description, e.storedAccessor = t.Description, t.AccessorID
 		if token != "" {
 			e.accessor = t.AccessorID
 		}

@@ -141,6 +141,14 @@ func (c *Client) Top(ctx context.Context, by, sortBy string, o Options) (top api
 	return top, err
 }
 
+// TokenUsage returns when the token with an accessor was last used, or all tokens if it is "". It replaces o.Query.
+func (c *Client) TokenUsage(ctx context.Context, accessor string, o Options) (api.TokenUsage, error) {
+	if o.Query = nil; accessor != "" {
+		o.Query = url.Values{"accessor": {accessor}}
+	}
+	return getAs[api.TokenUsage](ctx, c, api.TokenUsagePath, o)
+}
+
 // Limits returns the rate limits that have not expired. Servers of older versions fail with NotFound.
 func (c *Client) Limits(ctx context.Context, o Options) ([]api.Limit, error) {
 	return getAs[[]api.Limit](ctx, c, api.LimitsPath, o)

@@ -34,6 +34,7 @@ const (
 	TypeLegacyReplicate uint8 = 129
 	TypeCASChange       uint8 = 160 // numbers from 130 belong to other modules
 	TypeReplicate       uint8 = 171
+	TypeTokenUses       uint8 = 191
 )
 
 // Table names.
@@ -45,6 +46,8 @@ const (
 	TableBindingRules = "acl-binding-rules"
 	TableState        = "acl-state"
 	TableRollout      = "acl-introduction"
+	TableTokenUses    = "acl-token-uses"
+	TableUseTracking  = "acl-use-tracking"
 )
 
 // stateKey is the key of the only row of TableState.
@@ -67,7 +70,11 @@ func Module() store.Module {
 			newTable(TableBindingRules, func(r *BindingRule) string { return r.ID }),
 			newTable(TableState, func(*State) string { return stateKey }),
 			keepOnRestore(newTable(TableRollout, func(*Rollout) string { return stateKey })),
+			withUseFormat(newTable(TableTokenUses, func(u *TokenUse) string { return u.Accessor })),
+			withUseFormat(newTable(TableUseTracking, func(*UseTracking) string { return stateKey })),
 		},
+		Triggers:  []store.Trigger{{Name: "delete token use", Table: TableTokens, OnDelete: deleteUseOfToken}},
+		OnRestore: restartUseTracking,
 		Commands: []store.Command{
 			store.NewCommand(TypeStart, "acl.start", applyCreateBuiltIns).WithFormat(2),
 			store.NewCommand(TypePhase, "acl.phase", applyRolloutPhase).WithFormat(2),
@@ -81,6 +88,7 @@ func Module() store.Module {
 			store.NewCommand(TypeLegacyReplicate, "acl.copy", applyReplicationBatch).WithFormat(4),
 			store.NewCommand(TypeReplicate, "acl.replicate", applyReplicationKeepingLinks).WithFormat(6).WithFieldsFormat(7),
 			store.NewCommand(TypeCASChange, "acl.checked", applyCASChange).WithFormat(4).WithFieldsFormat(7),
+			store.NewCommand(TypeTokenUses, "acl.token-uses", applyTokenUses).WithFormat(useFormat),
 		},
 	}
 }

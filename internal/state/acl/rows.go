@@ -85,6 +85,26 @@ type Token struct {
 	ModifyIndex uint64 `msg:"m"`
 }
 
+// TokenUse is a row of the token uses table: the last recorded use of a token in this datacenter.
+type TokenUse struct {
+	Accessor string `msg:"a"`
+	// At is a Unix time in nanoseconds.
+	At int64 `msg:"t"`
+}
+
+// UseTracking is the singleton row that says for how long the token uses table is complete.
+type UseTracking struct {
+	// Since is a Unix time in nanoseconds, or TrackedAlways.
+	Since int64 `msg:"s"`
+}
+
+// TokenUses is the body of the log entry that records uses. Those that are not due are ignored.
+type TokenUses struct {
+	Uses []TokenUse `msg:"u,omitempty"`
+	// Since becomes UseTracking.Since if tracking has not begun.
+	Since int64 `msg:"s"`
+}
+
 // AuthMethod is a row of the auth methods table.
 type AuthMethod struct {
 	Name        string        `msg:"n"`

@@ -27,7 +27,7 @@ ctl acl explain -token=SECRET key:write config/web`,
 		newBootstrapCommand(f), newInitCommand(f), newDeniedCommand(f), newEnforceCommand(f), newExplainCommand(f), newSetAgentTokenCommand(f),
 		cli.Group("policy", "Manage ACL policies", "ctl acl policy list\nctl acl policy create -name deploy -rules @deploy.hcl", newPolicyWriteCommand(f, false), newPolicyWriteCommand(f, true), policies.newListCommand(f), policies.newReadCommand(f), policies.newDeleteCommand(f)),
 		cli.Group("role", "Manage ACL roles", "ctl acl role list\nctl acl role create -name ops -policy-name deploy", newRoleWriteCommand(f, false), newRoleWriteCommand(f, true), roles.newListCommand(f), roles.newReadCommand(f), roles.newDeleteCommand(f)),
-		cli.Group("token", "Manage ACL tokens", "ctl acl token list\nctl acl token create -policy-name deploy", newTokenCreateCommand(f), newTokenUpdateCommand(f), newTokenCloneCommand(f), tokens.newListCommand(f), newTokenReadCommand(f), tokens.newDeleteCommand(f)),
+		cli.Group("token", "Manage ACL tokens", "ctl acl token list\nctl acl token create -policy-name deploy", newTokenCreateCommand(f), newTokenUpdateCommand(f), newTokenCloneCommand(f), newTokenListCommand(f), newTokenReadCommand(f), tokens.newDeleteCommand(f)),
 		cli.Group("auth-method", "Manage auth methods", "ctl acl auth-method list\nctl acl auth-method read -name ci",
 			newAuthMethodWriteCommand(f, false), newAuthMethodWriteCommand(f, true), authMethods.newListCommand(f), authMethods.newReadCommand(f), authMethods.newDeleteCommand(f)),
 		cli.Group("binding-rule", "Manage binding rules for auth methods", "ctl acl binding-rule list\nctl acl binding-rule read -id 4b7c9a1e",
@@ -49,11 +49,15 @@ type resourceType[T any] struct {
 	blankLineAfterObject, blankLineAfterList bool
 	// listJSON returns the JSON form of an object in a list, if that has fewer fields than T.
 	listJSON func(*T) any
-	columns  []cli.Column[*T]
+	// objectJSON, if set, returns the JSON form of a single object.
+	objectJSON func(*T) any
+	columns    []cli.Column[*T]
 	// builtInIDs maps the names that can be used instead of an ID to that ID.
 	builtInIDs map[string]string
 
 	listAll func(*api.ACL, *api.QueryOptions) ([]*T, *api.QueryMeta, error)
+	// refineList, if set, filters the result of listAll for the list command.
+	refineList func(*cobra.Command, *cli.Conn, []*T) ([]*T, error)
 	// byID and byName look up an object. byName is nil if the type has no names, and byID is nil if it has no IDs.
 	byID, byName func(*api.ACL, string, *api.QueryOptions) (*T, *api.QueryMeta, error)
 	deleteByID   func(*api.ACL, string, *api.WriteOptions) (*api.WriteMeta, error)
@@ -65,7 +69,11 @@ func (o *resourceType[T]) tableView() cli.View[*T] {
 }
 
 func (o *resourceType[T]) printObject(out *cli.Output, v *T, showMeta bool) error {
-	return cli.ShowDocument(out, o.tableView(), v, []*T{v}, func(w io.Writer) error {
+	var document any = v
+	if o.objectJSON != nil {
+		document = o.objectJSON(v)
+	}
+	return cli.ShowDocument(out, o.tableView(), document, []*T{v}, func(w io.Writer) error {
 		o.writeText(w, v, showMeta)
 		if o.blankLineAfterObject {
 			fmt.Fprintln(w)
@@ -97,6 +105,8 @@ func (o *resourceType[T]) newListCommand(f *cli.Factory) *cobra.Command {
 			found, meta, err := o.listAll(client.ACL(), q)
 			if err != nil {
 				err = cli.Failf("Failed to retrieve the %s: %w", o.plural, err)
+			} else if o.refineList != nil {
+				found, err = o.refineList(cmd, conn, found)
 			}
 			return cli.Document[*T]{JSON: o.listDocument(found), Rows: found, Text: func(w io.Writer) error {
 				o.writeList(w, found, *withMeta)

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	ctlapi "github.com/ctl-sh/ctl/internal/api"
 	"github.com/hashicorp/consul/api"
 )
 
@@ -16,8 +17,8 @@ type expandedTokenWriter struct {
 	token *api.ACLTokenExpanded
 }
 
-func (e expandedTokenWriter) write(showMeta bool) {
-	writeTokenFields(e.w, &e.token.ACLToken, showMeta)
+func (e expandedTokenWriter) write(use *ctlapi.TokenUse, showMeta bool) {
+	writeTokenFields(e.w, &e.token.ACLToken, use, showMeta)
 	e.writeLinks(0, tokenLinks(&e.token.ACLToken))
 	if len(e.token.ExpandedRoles) > 0 {
 		e.printf(0, "Roles:")

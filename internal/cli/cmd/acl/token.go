@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	ctlapi "github.com/ctl-sh/ctl/internal/api"
 	"github.com/ctl-sh/ctl/internal/cli"
 	"github.com/hashicorp/consul/api"
 	"github.com/spf13/cobra"
@@ -63,7 +64,7 @@ func tokenLinks(t *api.ACLToken) *aclLinks {
 	return &aclLinks{t.Policies, t.Roles, t.ServiceIdentities, t.NodeIdentities, t.TemplatedPolicies}
 }
 
-func writeTokenFields(w io.Writer, t *api.ACLToken, showMeta bool) {
+func writeTokenFields(w io.Writer, t *api.ACLToken, use *ctlapi.TokenUse, showMeta bool) {
 	f := fieldWriter{w: w, width: tokenWidth}
 	f.field("AccessorID", t.AccessorID)
 	f.field("SecretID", t.SecretID)
@@ -74,13 +75,18 @@ func writeTokenFields(w io.Writer, t *api.ACLToken, showMeta bool) {
 	}
 	f.field("Create Time", t.CreateTime)
 	f.fieldIfSet("Expiration Time", formatOptionalTime(t.ExpirationTime))
+	f.fieldIfSet("Last Used", formatLastUsed(use))
 	if showMeta {
 		f.hashAndIndexes(t.Hash, t.CreateIndex, t.ModifyIndex)
 	}
 }
 
 func printToken(w io.Writer, t *api.ACLToken, showMeta bool) {
-	writeTokenFields(w, t, showMeta)
+	printTokenWithUsage(w, t, nil, showMeta)
+}
+
+func printTokenWithUsage(w io.Writer, t *api.ACLToken, use *ctlapi.TokenUse, showMeta bool) {
+	writeTokenFields(w, t, use, showMeta)
 	fieldWriter{w: w}.links(tokenLinks(t))
 }
 
@@ -295,15 +301,24 @@ func newTokenReadCommand(f *cli.Factory) *cobra.Command {
 		} else if t, err = selected.fetchSelected(cmd, client, q); err != nil {
 			return err
 		}
+		var usage tokenUsage
+		if !*self { // that token is in use, and may lack acl:read
+			_ = usage.fetch(cmd, conn, t.AccessorID) // the agent may be older; the output then omits the usage
+		}
+		withUsage := usage.resourceType()
 		if !*expanded {
-			return tokens.printObject(out, t, *meta)
+			return withUsage.printObject(out, t, *meta)
 		}
 		e, _, err := client.ACL().TokenReadExpanded(t.AccessorID, q)
 		if err != nil {
 			return cli.Failf("Error reading token: %w", err)
 		}
-		return cli.ShowDocument(out, tokens.tableView(), e, []*api.ACLToken{&e.ACLToken}, func(w io.Writer) error {
-			expandedTokenWriter{w, e}.write(*meta)
+		document := struct {
+			*api.ACLTokenExpanded
+			Usage *ctlapi.TokenUse `json:",omitempty"`
+		}{e, usage.lookup(t)}
+		return cli.ShowDocument(out, withUsage.tableView(), document, []*api.ACLToken{&e.ACLToken}, func(w io.Writer) error {
+			expandedTokenWriter{w, e}.write(document.Usage, *meta)
 			return nil
 		})
 	}

@@ -116,6 +116,9 @@ func (a *aclAPI) initACLsAndReapTokens(ctx context.Context) error {
 		start.Management = newManagementToken(a.InitialManagement, "Initial Management Token")
 	}
 	if a.Enabled {
+		if err := a.trackUsesFromStart(ctx); err != nil {
+			return err
+		}
 		if err := a.createInitialAgentTokens(ctx); err != nil {
 			return err
 		}
@@ -135,6 +138,20 @@ func (a *aclAPI) initACLsAndReapTokens(ctx context.Context) error {
 			return nil
 		}
 	}
+}
+
+// trackUsesFromStart records that a datacenter without tokens has missed no use of one. Otherwise tracking begins with
+// the first use, and a new datacenter would make the earlier usage of all global tokens unknown.
+func (a *aclAPI) trackUsesFromStart(ctx context.Context) error {
+	tx, _ := a.DB.Read()
+	if n, err := tx.Len(acl.TableTokens); n > 0 || err != nil {
+		return err
+	}
+	err := a.applyCommand(ctx, acl.TypeTokenUses, &acl.TokenUses{Since: acl.TrackedAlways})
+	if failure.Is(err, failure.Unsupported) { // a server runs an older version
+		return nil
+	}
+	return err
 }
 
 // createInitialAgentTokens creates the tokens of InitialAgents. The management token is created after them: once it

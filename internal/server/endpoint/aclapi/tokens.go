@@ -183,7 +183,11 @@ func (a *aclAPI) handleGetToken(ctx context.Context, r *httpapi.Request) (*httpa
 // handleGetSelfToken returns the request's token, including the secret, which the client already knows. It finds none
 // for requests without a token.
 func (a *aclAPI) handleGetSelfToken(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
-	return a.readTokenResponse(ctx, r.Options, acl.TokenBySecret, r.Options.Token, false, func(*tokenJSON) {})
+	resp, err := a.readTokenResponse(ctx, r.Options, acl.TokenBySecret, r.Options.Token, false, func(*tokenJSON) {})
+	if err == nil {
+		_, _ = a.Authz.Resolve(ctx, r.Options.Token) // only to count as a use of the token
+	}
+	return resp, err
 }
 
 // expandedTokenJSON is a token with the policies and roles that its rules come from.
