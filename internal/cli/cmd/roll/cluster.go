@@ -87,7 +87,8 @@ type httpCluster struct {
 }
 
 func newHTTPCluster(conn *cli.Conn) *httpCluster {
-	return &httpCluster{conn, client.NewHTTP(conn.LocalTransport(), client.ErrorFormat{Status: client.ConsulStatusError}).Client}
+	format := client.ErrorFormat{Status: client.ConsulStatusError}
+	return &httpCluster{conn, client.NewHTTP(conn.LocalTransport(), format).Client}
 }
 
 // consistentRead returns the options of a read that a deposed leader cannot serve.
@@ -106,7 +107,8 @@ func (c *httpCluster) checkPermissions(ctx context.Context, required []permissio
 		}
 		for _, p := range results {
 			if !p.Allow {
-				missing = append(missing, strings.TrimSuffix(fmt.Sprintf("%s:%s on %q", p.Resource, p.Access, p.Segment), ` on ""`))
+				text := fmt.Sprintf("%s:%s on %q", p.Resource, p.Access, p.Segment)
+				missing = append(missing, strings.TrimSuffix(text, ` on ""`))
 			}
 		}
 	}
@@ -118,8 +120,8 @@ func (c *httpCluster) checkPermissions(ctx context.Context, required []permissio
 		missing = append(missing, "service:read on all services")
 	}
 	if len(missing) > 0 {
-		return cli.FailKindf(failure.PermissionDenied, "Permission denied: the token lacks %s. Use a token that has these "+
-			"permissions.", health.FormatNames(missing))
+		return cli.FailKindf(failure.PermissionDenied, "Permission denied: the token lacks %s. Use a token that has "+
+			"these permissions.", health.FormatNames(missing))
 	}
 	if gaps.Error != "" {
 		return cli.Failf("Error checking the token's permissions: %s", gaps.Error)
@@ -129,7 +131,8 @@ func (c *httpCluster) checkPermissions(ctx context.Context, required []permissio
 		return cli.Failf("Error reading the agent configuration: %w", err)
 	}
 	if dc := c.conn.QueryOptions(ctx).Datacenter; dc != "" && !strings.EqualFold(dc, queried.Datacenter) {
-		return cli.Failf("Cannot roll datacenter %s through an agent in %s. Connect to an agent in %[1]s.", dc, queried.Datacenter)
+		return cli.Failf("Cannot roll datacenter %s through an agent in %s. Connect to an agent in %[1]s.",
+			dc, queried.Datacenter)
 	}
 	return nil
 }
@@ -227,7 +230,8 @@ func (c *httpCluster) connect(ctx context.Context, n node) (<-chan struct{}, err
 }
 
 func (c *httpCluster) transferLeadership(ctx context.Context, serverID string) error {
-	_, err := c.api.Post(ctx, "/v1/operator/raft/transfer-leader", client.Options{Query: url.Values{"id": {serverID}}}, nil, nil)
+	o := client.Options{Query: url.Values{"id": {serverID}}}
+	_, err := c.api.Post(ctx, "/v1/operator/raft/transfer-leader", o, nil, nil)
 	return err
 }
 

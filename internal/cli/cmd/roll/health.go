@@ -101,9 +101,10 @@ func (h *nodeHealth) compareWith(before baseline) error {
 	}
 	for _, c := range h.relevantChecks() {
 		was := before.NodeChecks[c.CheckID]
-		if c.Status != api.Passing && (c.ServiceID == "" && was != c.Status && was != api.Critical || isWorse(c.ServiceName)) {
-			text := fmt.Sprintf("check %q is %s: %s", c.CheckID, c.Status, health.ShortCheckReason(c.CheckID, c.Output, c.Notes))
-			return errors.New(strings.TrimSuffix(text, ": "))
+		isWorseNodeCheck := c.ServiceID == "" && was != c.Status && was != api.Critical
+		if c.Status != api.Passing && (isWorseNodeCheck || isWorse(c.ServiceName)) {
+			reason := health.ShortCheckReason(c.CheckID, c.Output, c.Notes)
+			return errors.New(strings.TrimSuffix(fmt.Sprintf("check %q is %s: %s", c.CheckID, c.Status, reason), ": "))
 		}
 	}
 	for _, service := range slices.Sorted(maps.Keys(before.Healthy)) {
@@ -162,8 +163,8 @@ func (r *roller) checkFailureTolerance(m *membership, name string) error {
 	case s == nil || !s.Voter || others >= m.servers.QuorumSize():
 		return nil
 	case m.servers.Wanted > 2 || others < m.servers.Wanted-1:
-		return declinef("the cluster would lose quorum without server %s, because another server is down or lagging (%v); "+
-			"run `ctl operator raft list-peers` and restore that server first", name, m.servers)
+		return declinef("the cluster would lose quorum without server %s, because another server is down or "+
+			"lagging (%v); run `ctl operator raft list-peers` and restore that server first", name, m.servers)
 	case !r.allowOutage:
 		return declinef("a cluster of %s loses quorum while %s restarts; pass -allow-outage to accept the outage",
 			cli.Pluralize(m.servers.Wanted, "server", "servers"), name)
@@ -188,7 +189,8 @@ func (r *roller) checkMinHealthy(ctx context.Context, name string, b baseline, i
 		}
 		others := slices.DeleteFunc(slices.Clone(instances[service]), func(n string) bool { return n == name })
 		if len(others) < r.minHealthy {
-			short = append(short, fmt.Sprintf("%q with %s", service, cli.Pluralize(len(others), "healthy instance", "healthy instances")))
+			count := cli.Pluralize(len(others), "healthy instance", "healthy instances")
+			short = append(short, fmt.Sprintf("%q with %s", service, count))
 		}
 	}
 	if len(short) > 0 {
@@ -199,7 +201,9 @@ func (r *roller) checkMinHealthy(ctx context.Context, name string, b baseline, i
 }
 
 // checkRemovable fails unless the cluster can do without the named node.
-func (r *roller) checkRemovable(ctx context.Context, m *membership, name string, h *nodeHealth, instances map[string][]string) error {
+func (r *roller) checkRemovable(
+	ctx context.Context, m *membership, name string, h *nodeHealth, instances map[string][]string,
+) error {
 	if err := r.checkFailureTolerance(m, name); err != nil || h.isDrained() {
 		return err
 	}

@@ -25,6 +25,8 @@ const (
 	heartbeatKey      = "ctl/roll/heartbeat"
 	heartbeatInterval = 2 * time.Second
 	silenceLimit      = 15 * time.Second
+	// killTime is how long a supervisor is given to kill its command after the run has exited.
+	killTime = time.Second
 	// clockMargin allows for the time that a command takes to exit, and for clock skew between operators' hosts.
 	clockMargin = 30 * time.Second
 	// lockDirPrefix starts the name of owner.Dir.
@@ -45,6 +47,10 @@ type state struct {
 	LeftDrained []string `json:",omitempty"`
 	// CommandDeadline is set while the command may be running. The command is terminated at that time.
 	CommandDeadline time.Time `json:",omitzero"`
+}
+
+func (s *state) formatProgress() string {
+	return fmt.Sprintf("%d of %s done", s.Done, cli.Pluralize(s.Done+len(s.Pending), "node", "nodes"))
 }
 
 // turn is the progress of one node.
@@ -84,10 +90,11 @@ func newOwner() (*owner, *dirlock.Lock, error) {
 
 // probeProcess reports whether the owner is a process on this host and, if so, whether it is running.
 func (o *owner) probeProcess() (local, running bool) {
-	host, _ := os.Hostname()
 	// Dir comes from the KV store, and Acquire writes to it.
-	file, err := os.Lstat(filepath.Join(o.Dir, dirlock.FileName))
-	if err != nil || !file.Mode().IsRegular() || o.Host != host || !strings.HasPrefix(filepath.Base(o.Dir), lockDirPrefix) {
+	if host, _ := os.Hostname(); o.Host != host || !strings.HasPrefix(filepath.Base(o.Dir), lockDirPrefix) {
+		return false, false
+	}
+	if file, err := os.Lstat(filepath.Join(o.Dir, dirlock.FileName)); err != nil || !file.Mode().IsRegular() {
 		return false, false
 	}
 	lock, err := dirlock.Acquire(o.Dir)
@@ -107,15 +114,25 @@ func (o *owner) removeDir() {
 	}
 }
 
-var errLockLost = failure.New(failure.Conflict, "The roll lost its lock: another roll took over, or key "+stateKey+" was changed.")
+var errLockLost = failure.New(failure.Conflict,
+	"The roll lost its lock: another roll took over, or key "+stateKey+" was changed.")
+
+// readKey is getKey with a timeout and an error for the operator.
+func (r *roller) readKey(ctx context.Context, key string, stale bool) ([]byte, uint64, error) {
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+	defer cancel()
+	value, index, err := r.cluster.getKey(ctx, key, stale)
+	if err != nil {
+		return nil, 0, cli.Failf("Error reading key %s: %w", key, err)
+	}
+	return value, index, nil
+}
 
 // loadState reads the stored state into r.state, which is nil if there is none.
 func (r *roller) loadState(ctx context.Context, stale bool) error {
-	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
-	defer cancel()
-	value, index, err := r.cluster.getKey(ctx, stateKey, stale)
+	value, index, err := r.readKey(ctx, stateKey, stale)
 	if err != nil {
-		return cli.Failf("Error reading key %s: %w", stateKey, err)
+		return err
 	}
 	r.state, r.stored = nil, value
 	if index == 0 {
@@ -123,7 +140,8 @@ func (r *roller) loadState(ctx context.Context, stale bool) error {
 	}
 	s := &state{}
 	if err := json.Unmarshal(value, s); (err != nil || s.CommandHash == "") && !r.abort {
-		return cli.FailKindf(failure.Conflict, "Key %s does not contain the state of a roll. Run `ctl roll -abort` to delete it.", stateKey)
+		return cli.FailKindf(failure.Conflict, "Key %s does not contain the state of a roll. Run `ctl roll -abort` to "+
+			"delete it.", stateKey)
 	}
 	r.state = s
 	return nil
@@ -131,61 +149,45 @@ func (r *roller) loadState(ctx context.Context, stale bool) error {
 
 // awaitLock loads the state, and returns once neither the previous run nor its command can still be running.
 func (r *roller) awaitLock(ctx context.Context) error {
+	var previous *owner
 	var firstBeat uint64
 	var silentSince time.Time
 	for announced := ""; ; backoff.Sleep(ctx, pollInterval) {
 		if err := r.loadState(ctx, false); err != nil || r.state == nil || r.state.Owner == nil {
 			return err
 		}
-		previous := r.state.Owner
-		local, running := previous.probeProcess()
-		if local && !running {
-			backoff.Sleep(ctx, time.Second) // its supervisor is killing the command
-			return r.loadStateOwnedBy(ctx, previous)
-		}
-		beatCtx, cancel := context.WithTimeout(ctx, requestTimeout)
-		_, beat, err := r.cluster.getKey(beatCtx, heartbeatKey, false)
-		cancel()
+		_, beat, err := r.readKey(ctx, heartbeatKey, false)
 		if err != nil {
-			return cli.Failf("Error reading key %s: %w", heartbeatKey, err)
+			return err
 		}
-		if silentSince.IsZero() {
-			firstBeat, silentSince = beat, time.Now()
+		s := r.state
+		if previous == nil {
+			previous, firstBeat, silentSince = s.Owner, beat, time.Now()
 		}
-		if running || beat != firstBeat {
-			return r.errRunning()
-		}
-		text := fmt.Sprintf("Checking whether another roll (%v) is still running.", previous)
-		if time.Since(silentSince) >= silenceLimit {
-			safeAt := r.state.CommandDeadline.Add(clockMargin)
-			if r.force || time.Now().After(safeAt) {
-				return nil
-			}
-			text = fmt.Sprintf("The other roll stopped responding, but its command may run until %s. Waiting until then. "+
-				"If you know that the command has exited, press Ctrl-C and add -force.", safeAt.Local().Format(time.TimeOnly))
+		local, running := previous.probeProcess()
+		silence, safeAt := time.Since(silentSince), s.CommandDeadline.Add(clockMargin)
+		var text string
+		switch {
+		case running, *s.Owner != *previous, !local && beat != firstBeat:
+			r.state = nil // its drained node is not this run's to report
+			return cli.FailKindf(failure.Conflict, "Another roll is running (%v, %s). Wait for it to finish, or "+
+				"interrupt it.", s.Owner, s.formatProgress())
+		case local && silence >= killTime, silence >= silenceLimit && (r.force || time.Now().After(safeAt)):
+			return nil
+		case local:
+			continue
+		case silence < silenceLimit:
+			text = fmt.Sprintf("Checking whether another roll (%v) is still running.", previous)
+		default:
+			text = fmt.Sprintf("The other roll stopped responding, but its command may run until %s. Waiting until "+
+				"then. If you know that the command has exited, press Ctrl-C and add -force.",
+				safeAt.Local().Format(time.TimeOnly))
 		}
 		if text != announced {
 			r.report("", text)
 			announced = text
 		}
 	}
-}
-
-// loadStateOwnedBy loads the state, and fails if another run has taken it over from previous.
-func (r *roller) loadStateOwnedBy(ctx context.Context, previous *owner) error {
-	if err := r.loadState(ctx, false); err != nil || r.state == nil || r.state.Owner == nil || *r.state.Owner == *previous {
-		return err
-	}
-	return r.errRunning()
-}
-
-// errRunning returns the error for a state whose owner is running. It forgets the state, which is not this run's to
-// explain.
-func (r *roller) errRunning() error {
-	s := r.state
-	r.state = nil
-	return cli.FailKindf(failure.Conflict, "Another roll is running (%v, %d of %d nodes done). Wait for it to finish, or "+
-		"interrupt it.", s.Owner, s.Done, s.Done+len(s.Pending))
 }
 
 // saveState is writeState with retries.
@@ -247,19 +249,24 @@ func (r *roller) setHeartbeat(ctx context.Context, value []byte) {
 	}
 }
 
-// run takes the lock, rolls the pending nodes and releases the lock. It deletes the state if there is nothing to
-// resume.
+// run takes the lock, rolls the pending nodes and releases the lock.
 func (r *roller) run(ctx context.Context) error {
 	self, dirLock, err := newOwner()
 	if err != nil {
 		return cli.Failf("Error creating a temporary directory: %w", err)
 	}
-	previous := r.state.Owner
-	r.self, r.state.Owner, r.state.CommandDeadline = self, self, time.Time{}
+	var releaseErr error
+	defer func() {
+		_ = dirLock.Unlock() // nothing to flush
+		// While the state names this run, the directory shows the next one that it has exited.
+		if releaseErr == nil || errors.Is(releaseErr, errLockLost) {
+			self.removeDir()
+		}
+	}()
+	s, previous := r.state, r.state.Owner
+	r.self, s.Owner, s.CommandDeadline = self, self, time.Time{}
 	switch err = r.saveState(ctx); {
 	case errors.Is(err, errLockLost):
-		_ = dirLock.Unlock() // nothing to flush
-		self.removeDir()
 		r.state = nil
 		return cli.FailKindf(failure.Conflict, "Another roll started after the plan was made. Nothing was changed.")
 	case err != nil:
@@ -270,31 +277,31 @@ func (r *roller) run(ctx context.Context) error {
 		}
 		err = r.rollWithHeartbeats(ctx)
 	}
-	final := r.state
-	final.Owner, final.CommandDeadline = nil, time.Time{}
-	if err == nil || final.Done == 0 && final.Current == nil && len(final.LeftDrained) == 0 {
-		r.state = nil
-	}
-	// The lock must be released after an interrupt too.
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), requestTimeout)
-	defer cancel()
-	releaseErr := errLockLost
-	if !errors.Is(err, errLockLost) {
-		r.setHeartbeat(ctx, nil)
-		releaseErr = r.saveState(ctx)
-	}
-	_ = dirLock.Unlock()                                         // nothing to flush
-	if releaseErr == nil || errors.Is(releaseErr, errLockLost) { // otherwise it shows the next run that this one has exited
-		self.removeDir()
-	}
-	if err != nil {
+	if errors.Is(err, errLockLost) {
 		return err
 	}
-	r.reportEnd(final)
+	if releaseErr = r.releaseLock(ctx, err == nil); err != nil {
+		return err
+	}
+	r.reportEnd(s)
 	if releaseErr != nil {
 		return cli.Failf("Error releasing the lock: %w. Run `ctl roll -abort` to release it.", releaseErr)
 	}
 	return nil
+}
+
+// releaseLock stores the state without an owner, or deletes it if there is nothing to resume. It works even if ctx is
+// done.
+func (r *roller) releaseLock(ctx context.Context, finished bool) error {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), requestTimeout)
+	defer cancel()
+	s := r.state
+	s.Owner, s.CommandDeadline = nil, time.Time{}
+	if finished || s.Done == 0 && s.Current == nil && len(s.LeftDrained) == 0 {
+		r.state = nil
+	}
+	r.setHeartbeat(ctx, nil)
+	return r.saveState(ctx)
 }
 
 func (r *roller) rollWithHeartbeats(ctx context.Context) error {

@@ -91,15 +91,16 @@ func (o *options) formatCommand() string {
 // adoptUnfinished checks that the arguments are those of the stored roll.
 func (r *roller) adoptUnfinished() error {
 	s := r.state
-	summary := fmt.Sprintf("started %s, %d of %d nodes done", s.Started.Local().Format(time.DateTime), s.Done, s.Done+len(s.Pending))
+	summary := fmt.Sprintf("started %s, %s", s.Started.Local().Format(time.DateTime), s.formatProgress())
 	switch {
 	case s.Selector != r.selector():
-		return cli.FailKindf(failure.Conflict, "An unfinished roll (%s) selected different nodes. Resume it with %s, or run "+
-			"`ctl roll -abort` to discard it.", summary, cmp.Or(s.Selector, "no -servers, -service or -filter flag"))
+		return cli.FailKindf(failure.Conflict, "An unfinished roll (%s) selected different nodes. Resume it with "+
+			"%s, or run `ctl roll -abort` to discard it.",
+			summary, cmp.Or(s.Selector, "no -servers, -service or -filter flag"))
 	case s.CommandHash == r.commandHash():
 	case !r.resume:
-		return cli.FailKindf(failure.Conflict, "An unfinished roll (%s) used a different command. Add -resume to continue "+
-			"with this command, or run `ctl roll -abort` to discard it.", summary)
+		return cli.FailKindf(failure.Conflict, "An unfinished roll (%s) used a different command. Add -resume to "+
+			"continue with this command, or run `ctl roll -abort` to discard it.", summary)
 	case s.Current != nil:
 		s.Current.CommandDone = false
 	}
@@ -135,8 +136,8 @@ func (r *roller) selectNodes(ctx context.Context, m *membership) error {
 	}
 	switch {
 	case len(s.Pending) == 0:
-		return cli.FailKindf(failure.NotFound, "No node with an agent matches %s. Run `ctl catalog nodes -detailed` or "+
-			"`ctl catalog services` to see what is registered.", r.selector())
+		return cli.FailKindf(failure.NotFound, "No node with an agent matches %s. Run `ctl catalog nodes -detailed` "+
+			"or `ctl catalog services` to see what is registered.", r.selector())
 	case r.filter != "" && len(s.Pending) == len(m.nodes):
 		return cli.Failf("%s matches every node. Narrow the filter, or omit it to roll all nodes.", r.selector())
 	}
@@ -149,7 +150,7 @@ func (r *roller) skipNodes(m *membership) error {
 	s := r.state
 	for _, name := range r.skip {
 		if _, known := m.nodes[name]; !known && !s.isPending(name) && r.stored == nil {
-			return cli.FailKindf(failure.NotFound, "-skip: node %q not found. Run `ctl members` to list the nodes.", name)
+			return cli.FailKindf(failure.NotFound, "-skip: node %q not found. Run `ctl members` to list them.", name)
 		}
 		if t := s.Current; t != nil && t.Node.Name == name {
 			s.LeftDrained, s.Current = s.drainedNodes(), nil
@@ -214,8 +215,8 @@ func (r *roller) checkAccess(ctx context.Context, m *membership) error {
 	usesName := strings.Contains(strings.Join(r.command, " "), "{node}")
 	for _, n := range r.state.Pending {
 		if usesName && !plainName().MatchString(n.Name) {
-			return cli.Failf("Node name %q is not safe to use in a command. Use {address} instead of {node}, or exclude "+
-				"the node with -skip.", n.Name)
+			return cli.Failf("Node name %q is not safe to use in a command. Use {address} instead of {node}, or "+
+				"exclude the node with -skip.", n.Name)
 		}
 		required = append(required,
 			permission{Resource: "node", Segment: n.Name, Access: "write"},
@@ -257,7 +258,8 @@ func (r *roller) checkAndReportNodes(ctx context.Context, m *membership) error {
 		if h.isDrained() && !h.isDrainedByRoll() {
 			notes = "stays in maintenance mode"
 		}
-		line := fmt.Sprintf("%3d. %-*s  %-*s  %-9s  %s", s.Done+i+1, nameWidth, n.Name, addressWidth, n.Address, role, notes)
+		line := fmt.Sprintf("%3d. %-*s  %-*s  %-9s  %s",
+			s.Done+i+1, nameWidth, n.Name, addressWidth, n.Address, role, notes)
 		r.report(n.Name, strings.TrimRight(line, " "))
 	}
 	if len(problems) > 0 {
@@ -269,7 +271,8 @@ func (r *roller) checkAndReportNodes(ctx context.Context, m *membership) error {
 // checkReachable fails unless the node's agent responds.
 func (r *roller) checkReachable(ctx context.Context, m *membership, n node) error {
 	if !m.alive[n.Name] {
-		return failure.Newf(failure.Unavailable, "the agent is not running; start it, or add -skip %s", shellquote.Quote(n.Name))
+		return failure.Newf(failure.Unavailable, "the agent is not running; start it, or add -skip %s",
+			shellquote.Quote(n.Name))
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -283,7 +286,8 @@ func (r *roller) checkReachable(ctx context.Context, m *membership, n node) erro
 // reportEnd reports a roll that was completed or discarded.
 func (r *roller) reportEnd(s *state) {
 	if r.abort {
-		r.report("", fmt.Sprintf("Discarded the unfinished roll; %s not rolled.", cli.Pluralize(len(s.Pending), "node was", "nodes were")))
+		r.report("", fmt.Sprintf("Discarded the unfinished roll; %s not rolled.",
+			cli.Pluralize(len(s.Pending), "node was", "nodes were")))
 	} else {
 		r.report("", fmt.Sprintf("Rolled %s.", cli.Pluralize(s.Done, "node", "nodes")))
 	}
@@ -318,7 +322,7 @@ func (r *roller) explainExit(ctx context.Context, err error) error {
 		text += "\n" + r.describeDrained(name)
 	}
 	if r.self != nil && !errors.Is(err, errLockLost) {
-		text += fmt.Sprintf("\n%d of %d nodes are done. Run the same command again to resume", s.Done, s.Done+len(s.Pending))
+		text += fmt.Sprintf("\n%s. Run the same command again to resume", s.formatProgress())
 		if s.Current != nil {
 			text += fmt.Sprintf(", add -skip %s to continue without that node", shellquote.Quote(s.Current.Node.Name))
 		}

@@ -105,11 +105,12 @@ ctl roll -abort                 # discard an unfinished roll`,
 	flags.BoolVar(&o.allowOutage, "allow-outage", false, "allow losing quorum in a cluster of one or two servers")
 	flags.BoolVar(&o.expectRestart, "expect-restart", false, "wait for the agent to restart after COMMAND exits, "+
 		"and fail if it does not; use this for reboots")
-	flags.DurationVar(&o.timeout, "timeout", 10*time.Minute, "maximum `DURATION` for COMMAND, and then for the node to recover")
+	flags.DurationVar(&o.timeout, "timeout", 10*time.Minute,
+		"maximum `DURATION` for COMMAND, and then for the node to recover")
 	flags.DurationVar(&o.drainWait, "drain-wait", 2*time.Second, "`DURATION` between draining a node's services and "+
 		"running COMMAND, for DNS caches and open requests")
-	flags.DurationVar(&o.settle, "settle", 0, "`DURATION` for which a node must stay healthy (default: until its checks "+
-		"have run again; at least 3s, or 10s if the agent did not restart)")
+	flags.DurationVar(&o.settle, "settle", 0, "`DURATION` for which a node must stay healthy (default: until its "+
+		"checks have run again; at least 3s, or 10s if the agent did not restart)")
 	flags.BoolVar(&o.resume, "resume", false, "resume the unfinished roll even if COMMAND has changed")
 	flags.BoolVar(&o.abort, "abort", false, "discard the unfinished roll")
 	flags.BoolVar(&o.force, "force", false, "take over from a roll that stopped responding without waiting for its "+
@@ -154,7 +155,8 @@ func (o *options) validate(cmd *cobra.Command) error {
 	}
 	if program := o.command[0]; expandPlaceholders(program, node{}) == program {
 		if _, err := exec.LookPath(program); err != nil {
-			return cli.Usagef(cmd, "cannot run the command: %w; it is not run in a shell, so use `sh -c` if you need one", err)
+			return cli.Usagef(cmd, "cannot run the command: %w; it is not run in a shell, so use `sh -c` if you "+
+				"need one", err)
 		}
 	}
 	return nil
@@ -261,7 +263,10 @@ func runChild(ctx context.Context, child supervisor.Command, command []string, n
 		child.Args = append(child.Args, expandPlaceholders(arg, n))
 	}
 	child.Env = append(os.Environ(), "CTL_NODE="+n.Name, "CTL_NODE_ADDRESS="+n.Address)
-	process, err := supervisor.Start(child, supervisor.Deadline{Term: deadline, Kill: deadline.Add(supervisor.GracePeriod)})
+	terminateAt := func(t time.Time) supervisor.Deadline {
+		return supervisor.Deadline{Term: t, Kill: t.Add(supervisor.GracePeriod)}
+	}
+	process, err := supervisor.Start(child, terminateAt(deadline))
 	if err != nil {
 		return err
 	}
@@ -272,7 +277,7 @@ func runChild(ctx context.Context, child supervisor.Command, command []string, n
 		}
 		return result.Err
 	case <-ctx.Done():
-		process.SetDeadline(supervisor.Deadline{Term: time.Now(), Kill: time.Now().Add(supervisor.GracePeriod)})
+		process.SetDeadline(terminateAt(time.Now()))
 		<-process.Done
 		return context.Cause(ctx)
 	}

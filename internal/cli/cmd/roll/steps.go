@@ -18,8 +18,8 @@ import (
 
 const (
 	pollInterval = 250 * time.Millisecond
-	// requestTimeout limits one attempt. It is shorter than silenceLimit, so that an attempt that follows a write of the
-	// state ends before another run can take over.
+	// requestTimeout limits one attempt. It is shorter than silenceLimit, so that an attempt that follows a write of
+	// the state ends before another run can take over.
 	requestTimeout = 10 * time.Second
 	// maxTimeout is the maximum of -timeout.
 	maxTimeout = 24 * time.Hour
@@ -49,7 +49,7 @@ type roller struct {
 	unconfirmed bool
 }
 
-// patience returns how long a step retries, unless it waits for the node to recover. By default it outlasts an election.
+// patience returns how long a step other than recovery retries. By default it outlasts an election.
 func (o *options) patience() time.Duration { return min(o.timeout, 30*time.Second) }
 
 func withTimeout(ctx context.Context, attempt func(context.Context) error) error {
@@ -86,7 +86,8 @@ func (r *roller) retry(ctx context.Context, limit time.Duration, attempt func(co
 func (r *roller) reportStep(format string, args ...any) {
 	if s := r.state; s != nil && len(s.Pending) > 0 {
 		name := s.Pending[0].Name
-		r.report(name, fmt.Sprintf("[%d/%d] %s: %s", s.Done+1, s.Done+len(s.Pending), name, fmt.Sprintf(format, args...)))
+		prefix := fmt.Sprintf("[%d/%d] %s: ", s.Done+1, s.Done+len(s.Pending), name)
+		r.report(name, prefix+fmt.Sprintf(format, args...))
 	}
 }
 
@@ -244,7 +245,8 @@ func (r *roller) stepDown(ctx context.Context) error {
 	if m.servers.Leader.Node != name || len(others) == 0 {
 		return nil
 	}
-	target := others[max(0, slices.IndexFunc(others, func(s *health.Server) bool { return !r.state.isPending(s.Node) }))]
+	isFinished := func(s *health.Server) bool { return !r.state.isPending(s.Node) }
+	target := others[max(0, slices.IndexFunc(others, isFinished))]
 	if err := r.cluster.transferLeadership(ctx, target.ID); err != nil {
 		return fmt.Errorf("cannot transfer leadership to %s: %w", target.Node, err)
 	}
@@ -338,7 +340,8 @@ func (r *roller) runCommand(ctx context.Context) (agentStopped <-chan struct{}, 
 	s.CommandDeadline = time.Time{}
 	switch {
 	case errors.Is(err, errExpired):
-		return nil, failure.Newf(failure.Timeout, "the command did not finish within -timeout (%v) and was terminated", r.timeout)
+		return nil, failure.Newf(failure.Timeout,
+			"the command did not finish within -timeout (%v) and was terminated", r.timeout)
 	case err != nil:
 		return nil, fmt.Errorf("the command failed: %w", err)
 	}
