@@ -7,8 +7,10 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"net"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"time"
 
@@ -47,6 +49,16 @@ type state struct {
 	LeftDrained []string `json:",omitempty"`
 	// CommandDeadline is set while the command may be running. The command is terminated at that time.
 	CommandDeadline time.Time `json:",omitzero"`
+}
+
+// isValid reports whether a roll could have stored s. Anyone who can write the key could otherwise put text of their
+// choice into the command.
+func (s *state) isValid() bool {
+	lacksIP := func(n node) bool { return net.ParseIP(n.Address) == nil }
+	if t := s.Current; t != nil && (lacksIP(t.Node) || !s.isPending(t.Node.Name)) {
+		return false
+	}
+	return s.CommandHash != "" && !slices.ContainsFunc(s.Pending, lacksIP)
 }
 
 func (s *state) formatProgress() string {
@@ -139,7 +151,7 @@ func (r *roller) loadState(ctx context.Context, stale bool) error {
 		return nil
 	}
 	s := &state{}
-	if err := json.Unmarshal(value, s); (err != nil || s.CommandHash == "") && !r.abort {
+	if err := json.Unmarshal(value, s); (err != nil || !s.isValid()) && !r.abort {
 		return cli.FailKindf(failure.Conflict, "Key %s does not contain the state of a roll. Run `ctl roll -abort` to "+
 			"delete it.", stateKey)
 	}
