@@ -45,8 +45,8 @@ type state struct {
 	Pending []node
 	Done    int
 	Current *turn `json:",omitempty"`
-	// LeftDrained names the nodes that were skipped during their turn.
-	LeftDrained []string `json:",omitempty"`
+	// Skipped names the nodes of -skip, and LeftDrained those of them that were skipped during their turn.
+	Skipped, LeftDrained []string `json:",omitempty"`
 	// CommandDeadline is set while the command may be running. The command is terminated at that time.
 	CommandDeadline time.Time `json:",omitzero"`
 }

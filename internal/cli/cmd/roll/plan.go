@@ -149,9 +149,13 @@ func (r *roller) selectNodes(ctx context.Context, m *membership) error {
 func (r *roller) skipNodes(m *membership) error {
 	s := r.state
 	for _, name := range r.skip {
-		if _, known := m.nodes[name]; !known && !s.isPending(name) && r.stored == nil {
+		if slices.Contains(s.Skipped, name) { // it may have left the cluster since
+			continue
+		}
+		if _, known := m.nodes[name]; !known && !s.isPending(name) {
 			return cli.FailKindf(failure.NotFound, "-skip: node %q not found. Run `ctl members` to list them.", name)
 		}
+		s.Skipped = append(s.Skipped, name)
 		if t := s.Current; t != nil && t.Node.Name == name {
 			s.LeftDrained, s.Current = s.drainedNodes(), nil
 		}
