@@ -219,6 +219,8 @@ func (o *options) run(cmd *cobra.Command, f *cli.Factory, conn *cli.Conn, change
 	if ok, err := change.Begin("%s", description); !ok {
 		return r.explainExit(cmd.Context(), err)
 	}
+	// A closed stdout must not kill the roll before it has named the drained node. The child would inherit Ignore.
+	signal.Notify(make(chan os.Signal, 1), syscall.SIGPIPE)
 	ctx, stop = cancelOnSignal(cmd.Context())
 	defer stop()
 	return r.explainExit(ctx, r.run(ctx))
