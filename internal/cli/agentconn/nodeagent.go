@@ -231,6 +231,9 @@ func (a *Agent) SetMaintenance(ctx context.Context, service string, enable bool,
 	return resp.Body.Close()
 }
 
+// IsForwarded reports whether requests to this agent are relayed by the queried agent.
+func (a *Agent) IsForwarded() bool { return a.forwarded }
+
 // Monitor opens this agent's log stream at the given minimum level. The caller must close the response body.
 func (a *Agent) Monitor(ctx context.Context, level string, json bool) (*http.Response, error) {
 	query := url.Values{"loglevel": {level}}

@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/ctl-sh/ctl/internal/api"
 	"github.com/ctl-sh/ctl/internal/api/client"
@@ -210,22 +211,40 @@ func (c *httpCluster) setMaintenance(ctx context.Context, n node, enable bool) e
 	return agent.SetMaintenance(ctx, "", enable, maintenanceReason)
 }
 
+// maxLineAttempts is how often connect tries to make an agent log a line.
+const maxLineAttempts = 8
+
 // connect uses the log stream: agents of all versions have it, and none reports when it started.
 func (c *httpCluster) connect(ctx context.Context, n node) (<-chan struct{}, error) {
 	agent, err := c.findAgent(ctx, n)
 	if err != nil {
 		return nil, err
 	}
-	resp, err := agent.Monitor(ctx, "error", false)
+	resp, err := agent.Monitor(ctx, "info", false)
 	if err != nil {
 		return nil, err
 	}
-	closed := make(chan struct{})
+	started, closed := make(chan struct{}), make(chan struct{})
 	go func() {
 		defer close(closed)
 		defer resp.Body.Close()
-		_, _ = io.Copy(io.Discard, resp.Body) // only the end matters
+		_, _ = io.CopyN(io.Discard, resp.Body, 1) // only the start and the end matter
+		close(started)
+		_, _ = io.Copy(io.Discard, resp.Body)
 	}()
+	// Until a stream has carried a line, a relaying agent reopens it silently, which would hide a quick restart. The
+	// target logs every relayed request, so a second stream produces a line.
+	for attempt := 0; agent.IsForwarded() && !isClosed(started) && attempt < maxLineAttempts; attempt++ {
+		second, err := agent.Monitor(ctx, "error", false)
+		if err != nil {
+			return nil, err
+		}
+		select {
+		case <-started:
+		case <-time.After(pollInterval):
+		}
+		second.Body.Close()
+	}
 	return closed, nil
 }
 
