@@ -128,6 +128,26 @@ func run(ctx context.Context) (err error) {
 			}
 		}
 	}
+	if *only != "" && *only != "roll" {
+		return nil
+	}
+	return captureRoll(ctx, binary, flag.Arg(0))
+}
+
+// captureRoll renders the output of a roll of the servers. The command only prints, because the demo owns its agents.
+func captureRoll(ctx context.Context, binary, dir string) error {
+	const line = "roll -servers --yes -- echo patching {address}"
+	out, err := exec.CommandContext(ctx, binary, strings.Fields(line)...).CombinedOutput()
+	if err != nil {
+		return fmt.Errorf("ctl %s: %w: %s", line, err, out)
+	}
+	screen := "$ ctl " + line + "\n" + string(out)
+	for _, th := range themes {
+		svg := renderSVG("ctl roll", screen, size{80, strings.Count(screen, "\n")}, th)
+		if err := os.WriteFile(filepath.Join(dir, "roll-"+th.name+".svg"), []byte(svg), 0o644); err != nil {
+			return err
+		}
+	}
 	return nil
 }
 
