@@ -71,10 +71,13 @@ printf 'build:\n\tinstall -D "$(NEXT)" bin/ctl\n' >Makefile
 upgraded() { ctl members | grep -c "alive .*$NEXT_VERSION" || true; }
 equal 0 upgraded
 run rolling-upgrades build-the-new-version
+for service in billing shop shop-sidecar-proxy web; do # a roll does not drain the last instance
+  ctl services register -context dc1 -http-addr https://10.0.0.2:8501 -name $service
+  ctl wait -timeout 30s "service/$service" passing=2
+done
 while :; do ctl kv put written/during-upgrade yes >/dev/null 2>>write-errors || echo >>failed-writes; sleep 0.5; done &
 writer=$!
-run rolling-upgrades upgrade-the-servers
-run rolling-upgrades upgrade-the-client-agents
+run rolling-upgrades upgrade-the-cluster
 kill $writer
 equal 4 upgraded
 equal red ctl kv get -context shop shop/color
@@ -90,7 +93,10 @@ monitor check
 
 step "an upgrade to a binary that does not run fails, and leaves the server alone"
 echo broken >bin/ctl
-if upgrade 10.0.0.1; then fail "the upgrade succeeded"; fi
-expect "$NEXT_VERSION" on 10.0.0.1 ctl version
+if (run rolling-upgrades upgrade-the-cluster 2) >upgrade.log 2>&1; then fail "the upgrade succeeded"; fi
+drained=$(sed -n 's/^Node \(.*\) is left in maintenance mode.*/\1/p' upgrade.log)
+ctl roll -abort --yes
+ctl drain -undo "$drained"
+for server in 1 2 3; do expect "$NEXT_VERSION" on "10.0.0.$server" ctl version; done
 monitor check
 step "done"
