@@ -428,6 +428,23 @@ func TestWrongWANJoins(t *testing.T) {
 	})
 }
 
+// TestTagChangeDoesNotOutlastThePool checks that a stopping agent does not wait for a broadcast that cannot be sent. It
+// would be silent for so long that it fails during a restart.
+func TestTagChangeDoesNotOutlastThePool(t *testing.T) {
+	withTestNetwork(t, func(t *testing.T, l *testNetwork) {
+		a, b := l.startAgent(l.clientConfig(1)), l.startAgent(l.clientConfig(2))
+		b.mustJoin(a)
+		start, during := time.Now(), make(chan error)
+		go func() { during <- b.SetTags(map[string]string{"x": "during"}) }()
+		time.Sleep(time.Millisecond) // fake time: the change is waiting for its broadcast
+		b.kill()
+		errDuring, errAfter := <-during, b.SetTags(map[string]string{"x": "after"})
+		if took := time.Since(start); errDuring != nil || errAfter != nil || took > 2*time.Second {
+			t.Errorf("SetTags during and after shutdown = %v, %v after %v; want no errors within 2s", errDuring, errAfter, took)
+		}
+	})
+}
+
 func TestTagsChange(t *testing.T) {
 	withTestNetwork(t, func(t *testing.T, l *testNetwork) {
 		a, b := l.startAgent(l.clientConfig(1)), l.startAgent(l.clientConfig(2))

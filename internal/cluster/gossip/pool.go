@@ -101,7 +101,7 @@ func New(cfg Config) (*Pool, error) {
 
 // Run opens the pool, calls ready once it can be joined, and runs it until ctx is done. A pool runs only once. Run does
 // not leave the pool: the other members see a failed member unless [Pool.Leave] was called first. It waits for a Leave
-// in progress to finish.
+// or a change of tags in progress to finish.
 //
 // It fails if the address is in use or does not belong to this host, if the keyring file is corrupt, or if the
 // directory cannot be written.
@@ -136,6 +136,7 @@ func (p *Pool) Run(ctx context.Context, ready func()) error {
 	case <-s.serf.ShutdownCh():
 		failed = fmt.Errorf("%s gossip stopped unexpectedly", p.cfg.Kind)
 	}
+	p.tags.stopPublishing()
 	p.leaving <- struct{}{}
 	defer func() { <-p.leaving }()
 	return errors.Join(failed, s.serf.Shutdown())
@@ -363,7 +364,7 @@ func (p *Pool) FireUserEvent(name string, payload []byte, coalesce bool) error {
 
 // SetTags changes tags of this agent; an empty value deletes the tag. It waits up to 5 s until
 // another member has received the change. It fails if none did; the members then receive the
-// change later. Before the pool runs, it only stores the tags.
+// change later. While the pool is not running, it only stores the tags.
 func (p *Pool) SetTags(change map[string]string) error { return p.tags.mergeAndPublish(change) }
 
 // SetClusterID sets and publishes this server's cluster ID. From then on this agent rejects members of other clusters.

@@ -6,10 +6,11 @@ import "maps"
 type localTags struct {
 	members *membership
 
-	// changing (size 1) is full during a change, and guards current. It is not a mutex, because
+	// changing (size 1) is full during a change, and guards the fields below. It is not a mutex, because
 	// a change lasts seconds and the fake time of tests stops while a goroutine waits for a mutex.
 	changing chan struct{}
 	current  map[string]string
+	stopped  bool
 }
 
 func newLocalTags(members *membership, initial map[string]string) *localTags {
@@ -21,6 +22,14 @@ func (t *localTags) get() map[string]string {
 	t.changing <- struct{}{}
 	defer func() { <-t.changing }()
 	return maps.Clone(t.current)
+}
+
+// stopPublishing waits for a change in progress; later changes are only stored. Call it before serf shuts down, because
+// memberlist then no longer sends a change but still waits 5 s for that.
+func (t *localTags) stopPublishing() {
+	t.changing <- struct{}{}
+	defer func() { <-t.changing }()
+	t.stopped = true
 }
 
 // mergeAndPublish implements [Pool.SetTags].
@@ -40,7 +49,7 @@ func (t *localTags) mergeAndPublish(change map[string]string) error {
 	}
 	t.current = next
 	s := t.members.session.Load()
-	if s == nil {
+	if s == nil || t.stopped {
 		return nil
 	}
 	return s.serf.SetTags(maps.Clone(next))
