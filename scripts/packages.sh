@@ -1,14 +1,15 @@
 #!/usr/bin/env bash
 # usage: scripts/packages.sh [deb|rpm|apk...]      builds the packages and tests them in clean Debian chroots.
-# Each is installed, started as a service, upgraded and removed. Requires root on Debian, debootstrap and rpm.
+# Each is installed, started as a service, upgraded and removed. The agent must keep its session during an upgrade or a
+# restart. Requires root on Debian, curl, debootstrap and rpm.
 #
 # deb and rpm run with systemd. rpm installs without dependencies, because Debian has no rpm database. apk runs with
 # OpenRC; if apk is not in PATH (Debian does not ship it), the script unpacks the package and runs its install scripts.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 [ $# -gt 0 ] || set -- deb rpm apk
-for tool in debootstrap rpm; do
-  command -v $tool >/dev/null || { echo "this test requires $tool; run: apt-get install debootstrap rpm" >&2; exit 1; }
+for tool in curl debootstrap rpm; do
+  command -v $tool >/dev/null || { echo "this test requires $tool; run: apt-get install curl debootstrap rpm" >&2; exit 1; }
 done
 arch=$(dpkg --print-architecture)
 dir=$(mktemp -d "${TMPDIR:-/tmp}/ctl-packages.XXXXXX")
@@ -86,8 +87,9 @@ enter() {
   nsenter --target "$first" --pid --mount --uts --ipc --net --cgroup env -i PATH=/usr/sbin:/usr/bin:/sbin:/bin "$@"
 }
 inside() { enter chroot "$root" "$@"; }
-# agent_runs reports whether the agent is running there.
-agent_runs() { inside sh -c 'grep -qsx ctl /proc/[0-9]*/comm'; }
+# agent_process prints a path that identifies the agent's process there; agent_runs reports whether there is one.
+agent_process() { inside sh -c 'grep -lsx ctl /proc/[0-9]*/comm || true'; }
+agent_runs() { [ -n "$(agent_process)" ]; }
 boot_systemd() {
   boot "$1" /sbin/init
   for _ in $(seq 300); do
@@ -99,23 +101,40 @@ boot_systemd() {
 
 # check is called after each step with the name of the package and of the step, and the service must run.
 check() {
-  inside ctl wait -timeout=30s 'members>=1' >/dev/null || { inside systemctl status ctl; fail "$1: $2: the agent is not responding"; }
+  inside ctl wait -timeout=30s 'members>=2' >/dev/null || { inside systemctl status ctl; fail "$1: $2: the agent is not responding"; }
   inside ctl members | grep -q '^edited .*alive' || fail "$1: $2: the agent is not using the edited configuration"
   [ "$(inside stat -c '%U %a' /var/lib/ctl/node-id)" = 'ctl 600' ] || fail "$1: $2: the data is not private to the ctl user"
 }
-# configure edits the configuration, as an operator does before the first start.
+# configure edits the configuration, as an operator does before the first start, and starts a server for it to join.
 configure() {
   [ "$(inside stat -c '%U:%G %a' /etc/ctl.d/ctl.json)" = 'root:ctl 640' ] || fail "$1: /etc/ctl.d/ctl.json must be owned by root:ctl with mode 640"
-  sed -i 's/{/{ "node_name": "edited",/' "$root/etc/ctl.d/ctl.json"
+  sed -i 's/{/{ "node_name": "edited", "bind_addr": "127.0.0.1",/; s/\[\]/["127.0.0.2"]/' "$root/etc/ctl.d/ctl.json"
+  cp "$root/usr/bin/ctl" "$root/server"
+  inside /server agent -server -bootstrap-expect 1 -data-dir /server-data -node server -bind 127.0.0.2 -client 127.0.0.2 \
+    >"$dir/$1-server.log" 2>&1 &
+  inside ctl wait -timeout=30s -http-addr 127.0.0.2:8500 leader >/dev/null || fail "$1: the server failed to start"
+}
+has_session() { enter curl -sf http://127.0.0.2:8500/v1/session/node/edited | grep -q '"ID"'; }
+# restarts NAME STEP COMMAND... checks that the command replaces the agent process, and that the node keeps its session.
+restarts() {
+  local before
+  before=$(agent_process)
+  enter curl -sf --retry 30 --retry-delay 1 -o /dev/null -X PUT http://127.0.0.1:8500/v1/session/create || fail "$1: $2: session"
+  "${@:3}" >>"$dir/$1-steps.log" 2>&1 </dev/null || fail "$1: $2"
+  check "$1" "$2"
+  [ "$(agent_process)" != "$before" ] || fail "$1: $2: the agent was not restarted"
+  has_session || fail "$1: $2: the node lost its session"
 }
 # check_upgraded checks that the new binary is installed, and that the edited configuration is still there.
 check_upgraded() {
   inside ctl version | grep -q 1.0.1 || fail "$1: the upgrade did not replace the binary"
+  inside ctl members | grep -q '^edited .* 1\.0\.1' || fail "$1: the agent still runs the old version"
   grep -q '"defaults": "1.0.0"' "$root/etc/ctl.d/ctl.json" || fail "$1: the upgrade overwrote the edited configuration"
 }
-# check_removed checks that removing the package stopped the service and deleted the binary, but kept the data.
+# check_removed checks that removing the package made the agent leave and deleted the binary, but kept the data.
 check_removed() {
   ! agent_runs || fail "$1: the agent is still running after removal"
+  ! has_session || fail "$1: the agent did not leave the cluster"
   for file in usr/bin/ctl usr/lib/systemd/system/ctl.service etc/init.d/ctl; do
     [ ! -e "$root/$file" ] || fail "$1: /$file still exists after removal"
   done
@@ -131,10 +150,16 @@ test_deb() {
   inside systemctl enable --now ctl 2>/dev/null || fail "deb: the service failed to start"
   check deb start
   inside systemctl reload ctl || fail "deb: the service failed to reload"
-  inside dpkg --force-confdef --install /new.deb >"$dir/deb-upgrade.log" 2>&1 </dev/null || fail "deb: upgrade"
+  restarts deb upgrade inside dpkg --force-confdef --install /new.deb
   check_upgraded deb
-  inside systemctl restart ctl || fail "deb: the service failed to restart"
-  check deb upgrade
+  restarts deb restart inside systemctl restart ctl
+  local before
+  before=$(agent_process)
+  echo '{' >"$root/etc/ctl.d/invalid.json"
+  inside dpkg --install /new.deb >"$dir/deb-invalid.log" 2>&1 || fail "deb: upgrade with an invalid configuration"
+  grep -q 'still runs the old version' "$dir/deb-invalid.log" || fail "deb: no warning about the invalid configuration"
+  [ "$(agent_process)" = "$before" ] || fail "deb: the agent was stopped although its configuration is invalid"
+  rm "$root/etc/ctl.d/invalid.json"
   inside dpkg --remove ctl >"$dir/deb-remove.log"
   check_removed deb
   inside dpkg --purge ctl >"$dir/deb-purge.log" 2>&1
@@ -153,10 +178,9 @@ test_rpm() {
   configure rpm
   inside systemctl enable --now ctl 2>/dev/null || fail "rpm: the service failed to start"
   check rpm start
-  in_root --upgrade --nodeps "$new.rpm"
+  restarts rpm upgrade in_root --upgrade --nodeps "$new.rpm"
   check_upgraded rpm
-  inside systemctl restart ctl || fail "rpm: the service failed to restart"
-  check rpm upgrade
+  restarts rpm restart inside systemctl restart ctl
   in_root --erase ctl
   check_removed rpm
   echo "rpm: installed, started, upgraded, removed"
@@ -187,16 +211,16 @@ test_apk() {
   inside rc-service ctl start >>"$dir/apk-steps.log" 2>&1 || fail "apk: the service failed to start"
   check apk start
   inside rc-service ctl reload >>"$dir/apk-steps.log" 2>&1 || fail "apk: the service failed to reload"
+  restarts apk restart inside rc-service ctl restart
   if [ ! "$apk" ]; then
+    restarts apk upgrade inside sh /.post-upgrade 1.0.1 1.0.0
     inside sh /.pre-deinstall 1.0.0
     ! agent_runs || fail "apk: the agent is still running after removal"
-    echo "apk: apk not found in PATH, so the package was unpacked manually; upgrade and removal were not tested"
+    echo "apk: apk not found in PATH, so the package was unpacked and its scripts were run manually"
     return
   fi
-  in_root --allow-untrusted add "$new.apk"
+  restarts apk upgrade in_root --allow-untrusted add "$new.apk"
   check_upgraded apk
-  inside rc-service ctl restart >>"$dir/apk-steps.log" 2>&1 || fail "apk: the service failed to restart"
-  check apk upgrade
   in_root del ctl
   check_removed apk
   echo "apk: installed, started, upgraded, removed"
