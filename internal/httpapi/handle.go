@@ -111,7 +111,8 @@ func (m *Mux) runHandler(ctx context.Context, x *exchange) result {
 	for {
 		blocking := o.MinIndex > 0
 		wasDisabled := isServerRead && m.cfg.ACLs != nil && !m.cfg.ACLs.Enabled()
-		pinned := (blocking || route.Where == Local) && m.recordPermissionsVersion(ctx, x) // only Local routes can stream
+		mayStream := route.Where == Local
+		pinned := (blocking || mayStream) && !route.Snapshot && m.recordPermissionsVersion(ctx, x)
 
 		resp, err := route.Handle(ctx, x.req)
 		res := newResult(ctx, resp, err)

@@ -75,6 +75,10 @@ type Route struct {
 	// Public routes need no permission. Any other route's handler must resolve the request's token, or its response is
 	// replaced by an error, and it cannot write to the Raft log before a permission was granted. See authz.Trace.
 	Public bool
+	// Snapshot marks a route whose handler authorizes and reads everything at once: it neither waits for changes nor
+	// streams later ones. The engine then does not look the token up to track its permissions, so only the handler
+	// decides how long to wait for a server.
+	Snapshot bool
 	// Permissions lists permissions of which a caller needs at least one, on any object, to have a large body or filter
 	// decoded. They authorize nothing. nil means any write permission, or any read permission for a read-only route.
 	Permissions []authz.Permission

@@ -96,8 +96,8 @@ func (a *API) Routes() []httpapi.Route {
 		{Method: http.MethodPut, Pattern: "/v1/agent/leave", Handle: a.handleLeaveCluster},
 		{Method: http.MethodPut, Pattern: "/v1/agent/reload", Handle: a.handleReloadConfig},
 		{Method: http.MethodGet, Pattern: "/v1/agent/monitor", Handle: a.handleStreamLogs},
-		{Method: http.MethodGet, Pattern: "/v1/agent/metrics", Handle: a.handleGetMetrics},
-		{Method: http.MethodGet, Pattern: "/metrics", Handle: a.handleGetPrometheusMetrics},
+		{Method: http.MethodGet, Pattern: "/v1/agent/metrics", Handle: a.handleGetMetrics, Snapshot: true},
+		{Method: http.MethodGet, Pattern: "/metrics", Handle: a.handleGetPrometheusMetrics, Snapshot: true},
 	}
 	routes = append(routes, a.profileRoutes()...)
 	for i := range routes {

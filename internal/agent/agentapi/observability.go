@@ -6,9 +6,11 @@ import (
 	"io"
 	"mime"
 	"strings"
+	"time"
 
 	"github.com/prometheus/common/expfmt"
 
+	"github.com/ctl-sh/ctl/internal/agent/auth"
 	"github.com/ctl-sh/ctl/internal/httpapi"
 	"github.com/ctl-sh/ctl/internal/state/acl/authz"
 	"github.com/ctl-sh/ctl/internal/util/failure"
@@ -25,6 +27,10 @@ type Metrics interface {
 
 const plainText = "text/plain; charset=utf-8"
 
+// scrapeTokenWait is how long a scrape waits for a server to resolve its token. Metrics matter most during an outage,
+// and Prometheus gives up after 10 seconds by default.
+const scrapeTokenWait = 2 * time.Second
+
 func (a *API) handleGetMetrics(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
 	if r.Query.Get("format") == "prometheus" || wantsPrometheus(r.Header["Accept"]) {
 		return a.handleGetPrometheusMetrics(ctx, r)
@@ -33,6 +39,7 @@ func (a *API) handleGetMetrics(ctx context.Context, r *httpapi.Request) (*httpap
 }
 
 func (a *API) handleGetPrometheusMetrics(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
+	ctx = auth.WithMaxWait(ctx, scrapeTokenWait)
 	format := expfmt.Negotiate(r.Header)
 	return a.authorizeAndRenderMetrics(ctx, r, string(format), func(w io.Writer) error {
 		return a.Metrics.WritePrometheus(w, format)

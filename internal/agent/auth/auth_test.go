@@ -25,11 +25,15 @@ import (
 type fakeServers struct {
 	tokens   map[string]string
 	down     bool
+	delay    time.Duration
 	requests int
 }
 
 func (s *fakeServers) Do(_ context.Context, _, path string, query url.Values, _ []byte) (int, http.Header, []byte, error) {
 	s.requests++
+	if s.delay > 0 {
+		<-time.After(s.delay)
+	}
 	if s.down {
 		return 0, nil, nil, errors.New("no server answers")
 	}
@@ -165,6 +169,30 @@ func TestPrimaryDatacenterReturns(t *testing.T) {
 		fail()
 		resolve("another token", "other", true, 1)
 		resolve("after an answer about another token", "t", false, 1)
+	})
+}
+
+// TestMaxWait checks that a lookup stops waiting for slow servers, uses only cached rules meanwhile, and still learns
+// about new and deleted tokens.
+func TestMaxWait(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := &fakeServers{tokens: map[string]string{"t": readKeys}, delay: 5 * time.Second}
+		r := newClientResolver(t, s, auth.Config{TTL: time.Second, DownPolicy: auth.DownExtend})
+		check := func(when string, want bool) {
+			t.Helper()
+			start := time.Now()
+			err := authz.Require(auth.WithMaxWait(t.Context(), time.Second), r, "t", authz.Key, "a", authz.Read)
+			if took := time.Since(start); (err == nil) != want || took != time.Second {
+				t.Errorf("%s: error %v after %v, want access %t after 1s", when, err, took, want)
+			}
+			time.Sleep(time.Minute)
+			synctest.Wait()
+		}
+		check("uncached token", false)
+		check("cached by the first lookup", true)
+		delete(s.tokens, "t")
+		check("deleted, before the servers respond", true)
+		check("deleted, after they have responded", false)
 	})
 }
 

@@ -94,7 +94,13 @@ func (r *remoteTokens) getOrFetchEntry(ctx context.Context, token string) (*remo
 	if e != nil && r.checkPrimaryDownAndRetry(ctx, token) { // an uncached token may be valid: the datacenter may have recovered
 		return r.entryUnderDownPolicy(e), nil
 	}
-	fresh, err := r.refreshEntryCoalesced(ctx, token)
+	waitCtx := ctx
+	if limit, ok := ctx.Value(maxWaitKey{}).(time.Duration); ok {
+		var cancel context.CancelFunc
+		waitCtx, cancel = context.WithTimeout(ctx, limit)
+		defer cancel()
+	}
+	fresh, err := r.refreshEntryCoalesced(waitCtx, token)
 	switch {
 	case err == nil:
 		return fresh, nil
@@ -105,6 +111,16 @@ func (r *remoteTokens) getOrFetchEntry(ctx context.Context, token string) (*remo
 	}
 	return r.entryUnderDownPolicy(e), nil
 }
+
+// WithMaxWait returns a context in which the down policy applies once a lookup has waited limit for another agent. The
+// lookup continues in the background and updates the cache. limit must not come from a request: it would let the caller
+// choose the down policy.
+func WithMaxWait(ctx context.Context, limit time.Duration) context.Context {
+	return context.WithValue(ctx, maxWaitKey{}, limit)
+}
+
+// maxWaitKey is the context key of WithMaxWait.
+type maxWaitKey struct{}
 
 const (
 	// primaryRetryInterval is the time between two attempts to reach an unresponsive primary datacenter.

@@ -43,3 +43,52 @@ func TestHealthMetricsReportOutages(t *testing.T) {
 		t.Error(c.err)
 	}
 }
+
+// TestScrapesDoNotWaitForServers scrapes a client agent with ACLs just after its server has stopped responding.
+// Prometheus gives up after 10 seconds.
+func TestScrapesDoNotWaitForServers(t *testing.T) {
+	t.Parallel()
+	acl := map[string]any{
+		"enabled":        true,
+		"default_policy": "deny",
+		"token_ttl":      "1s",
+		"tokens":         map[string]any{"initial_management": "root", "agent": "root"},
+	}
+	for _, scrape := range []struct {
+		path, want string
+		limit      time.Duration
+	}{
+		{"/metrics?token=root", "\ngo_goroutines ", 3 * time.Second},
+		{"/v1/agent/metrics?format=prometheus&token=root", "\ngo_goroutines ", 3 * time.Second},
+		{"/metrics?token=uncached", "Permission denied", 3 * time.Second},
+		{"/v1/ctl/metrics/health?token=uncached", "\nconsul_up 0\n", 9 * time.Second},
+	} {
+		c := &replicaCluster{testCluster: testCluster{Cluster: NewCluster(t.TempDir(), *level, 1)}}
+		runInBubble(t, func(ctx context.Context) {
+			c.ctx = ctx
+			server := &schedule.Server{Name: "server", Addr: hostAddr(0), Expect: 1, Settings: map[string]any{"acl": acl}}
+			c.do(func() error { return c.Start(server) })
+			c.do(func() error {
+				return c.Start(&schedule.Server{
+					Slot:     1,
+					Name:     "client",
+					Addr:     hostAddr(1),
+					Join:     []netip.Addr{hostAddr(0)},
+					Settings: map[string]any{"server": false, "acl": acl},
+				})
+			})
+			backoff.Sleep(ctx, 30*time.Second)
+			c.expect(1, http.MethodGet, "/metrics?token=root", "", "")
+			c.do(func() error { return c.Pause(server) })
+			backoff.Sleep(ctx, time.Second)
+			var cancel context.CancelFunc
+			c.ctx, cancel = context.WithTimeout(ctx, scrape.limit)
+			defer cancel()
+			c.expect(1, http.MethodGet, scrape.path, "", scrape.want)
+			c.err = errors.Join(c.err, c.Close())
+		})
+		if c.err != nil {
+			t.Error(c.err)
+		}
+	}
+}

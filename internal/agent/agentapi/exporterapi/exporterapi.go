@@ -53,7 +53,13 @@ type exporter struct {
 // resolved; that response contains no names.
 func Routes(c Config) []httpapi.Route {
 	e := &exporter{c, make(chan struct{}, maxScrapes)}
-	return []httpapi.Route{{Method: http.MethodGet, Pattern: "/v1/ctl/metrics/health", Public: true, Handle: e.handleScrape}}
+	return []httpapi.Route{{
+		Method:   http.MethodGet,
+		Pattern:  "/v1/ctl/metrics/health",
+		Public:   true,
+		Snapshot: true,
+		Handle:   e.handleScrape,
+	}}
 }
 
 // scrape is the data of one response.
