@@ -53,8 +53,12 @@ func (a *Agent) runGaugeUpdater(ctx context.Context, ready func()) error {
 			leaf.Set(remaining.Seconds())
 		}
 		streams.Set(float64(a.xdsStreams.Load()))
+		rt := a.rt.Load()
+		a.metrics.Gauge("agent.tls.auto_encrypt").Set(boolToFloat(rt.AutoEncrypt.TLS))
+		updateDiskGauges(a.metrics, rt.DataDir)
 		if a.role.gauges != nil {
 			a.role.gauges.update()
+			a.role.gauges.updateAvailabilityGauges(rt)
 		}
 		select {
 		case <-tick.C:
@@ -191,16 +195,10 @@ func (g *serverGauges) update() {
 // updateSnapshotGauges updates the gauges of scheduled snapshots. They are unknown on servers that save none.
 func (g *serverGauges) updateSnapshotGauges() {
 	s, _ := g.tasks.snapshots.Status()
-	known := func(gauge *metrics.Gauge, known bool, v float64) {
-		if !known {
-			v = math.NaN()
-		}
-		gauge.Set(v)
-	}
-	known(g.saved, !s.Last.Time.IsZero(), float64(s.Last.Time.Unix()))
-	known(g.size, !s.Last.Time.IsZero(), float64(s.Last.Size))
-	known(g.failed, !s.Failed.IsZero(), float64(s.Failed.Unix()))
-	known(g.duration, s.Took > 0, s.Took.Seconds())
+	g.saved.Set(valueOrNaN(float64(s.Last.Time.Unix()), !s.Last.Time.IsZero()))
+	g.size.Set(valueOrNaN(float64(s.Last.Size), !s.Last.Time.IsZero()))
+	g.failed.Set(valueOrNaN(float64(s.Failed.Unix()), !s.Failed.IsZero()))
+	g.duration.Set(valueOrNaN(s.Took.Seconds(), s.Took > 0))
 }
 
 func boolToFloat(b bool) float64 {

@@ -71,7 +71,10 @@ func (o objectGauges) addPeerings(m *metrics.Metrics, tx *store.Txn, isLeader bo
 
 // addDatacenterReplication adds the gauges of table replication from the primary datacenter, which the leader runs.
 func (o objectGauges) addDatacenterReplication(m *metrics.Metrics, all map[string]endpoint.ReplicationStatus, now time.Time) {
-	for _, c := range all {
+	for resource, c := range all {
+		// The tables are unknown until an attempt succeeds, so only this gauge shows that a new leader cannot replicate.
+		label := metrics.Label{Name: "resource", Value: resource}
+		o[m.Gauge("leader.replication.failing", label)] = boolToFloat(c.IsFailing())
 		lag := 0.0
 		if c.IsFailing() {
 			lag = now.Sub(c.Succeeded).Seconds()

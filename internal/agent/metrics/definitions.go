@@ -74,6 +74,18 @@ var definitions = []Definition{
 
 	{Name: "agent.tls.cert.expiry", Kind: GaugeKind, Help: "Seconds until the earliest expiry among the agent's TLS " +
 		"certificates. NaN if it has no certificate.", Unknown: true},
+	{Name: "agent.tls.auto_encrypt", Kind: GaugeKind,
+		Help: "Whether auto_encrypt renews this agent's certificate (1) or not (0)."},
+
+	// The file system that holds data_dir.
+	{Name: "agent.disk.free_bytes", Kind: GaugeKind, Unknown: true,
+		Help: "Bytes available on the data_dir file system. NaN if unknown."},
+	{Name: "agent.disk.used_bytes", Kind: GaugeKind, Unknown: true,
+		Help: "Bytes used on the data_dir file system. NaN if unknown."},
+	{Name: "agent.disk.free_inodes", Kind: GaugeKind, Unknown: true,
+		Help: "Inodes available on the data_dir file system. NaN if unknown."},
+	{Name: "agent.disk.used_inodes", Kind: GaugeKind, Unknown: true,
+		Help: "Inodes used on the data_dir file system. NaN if unknown."},
 
 	// HTTP and RPC.
 	{Name: "api.http", Kind: SampleKind, Help: "Time taken to serve an HTTP request.", Labels: []string{"method", "path"}},
@@ -112,6 +124,14 @@ var definitions = []Definition{
 	{Name: "leader.reapTombstones", Kind: SampleKind, Help: "Time taken to reap tombstones."},
 	{Name: "autopilot.healthy", Kind: GaugeKind, Help: "Whether all servers are healthy (1) or not (0). NaN if unknown.", Unknown: true},
 	{Name: "autopilot.failure_tolerance", Kind: GaugeKind, Help: "Number of servers that can fail without losing quorum. NaN if unknown.", Unknown: true},
+	{Name: "autopilot.expected_voters", Kind: GaugeKind, Unknown: true,
+		Help: "Number of voters the datacenter should have. NaN except on the leader."},
+	{Name: "server.has_leader", Kind: GaugeKind, Unknown: true,
+		Help: "Whether this server knows a leader (1) or not (0). NaN on client agents."},
+	{Name: "leader.replication.failing", Kind: GaugeKind, Labels: []string{"resource"},
+		Help: "Whether the last attempt to replicate from the primary datacenter failed (1) or not (0)."},
+	{Name: "snapshot.interval", Kind: GaugeKind, Unknown: true,
+		Help: "Seconds between scheduled snapshots. NaN if this agent has no schedule."},
 	{Name: "snapshot.last_success", Kind: GaugeKind, Help: "Unix timestamp of the latest scheduled snapshot. NaN except on the leader.", Unknown: true},
 	{Name: "snapshot.last_failure", Kind: GaugeKind, Help: "Unix timestamp of the last failed scheduled snapshot. NaN if none has failed.", Unknown: true},
 	{Name: "snapshot.size", Kind: GaugeKind, Help: "Size of the latest scheduled snapshot, in bytes. NaN except on the leader.", Unknown: true},
