@@ -162,6 +162,7 @@ func (a *Agent) newEndpoints(rt *config.Runtime, forwarder *forward.Forwarder) e
 			DownPolicy:        rt.ACL.DownPolicy,
 			InitialManagement: rt.ACL.Tokens.InitialManagement,
 			InitialAgents:     rt.ACL.Tokens.InitialAgents,
+			InitialPrometheus: rt.ACL.Tokens.InitialPrometheus,
 			NodeName:          rt.NodeName,
 			DataDir:           rt.DataDir,
 			ReplicateTokens:   rt.ACL.EnableTokenReplication,

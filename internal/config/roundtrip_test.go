@@ -39,7 +39,7 @@ func roundTripCases() map[string]string {
 		"config_entries.bootstrap": `[{"kind":"service-resolver","name":"web"}]`, "default_intention_policy": `"deny"`,
 		"enable_script_checks": `true`, "enable_local_script_checks": `true`, "check_update_interval": `"1m0s"`, "check_output_max_size": `99`, "check_redirects_to_other_hosts": `true`, "check_allowed_cidrs": `["10.0.0.0/8"]`, "discard_check_output": `true`, "enable_agent_tls_for_checks": `true`, "remote_operations": `true`, "enable_central_service_config": `false`,
 		"acl.enabled": `true`, "acl.default_policy": `"deny"`, "acl.down_policy": `"deny"`, "acl.token_ttl": `"5s"`, "acl.policy_ttl": `"6s"`, "acl.role_ttl": `"7s"`,
-		"acl.enable_key_list_policy": `true`, "acl.enable_token_persistence": `true`, "acl.enable_token_replication": `true`, "acl.tokens.initial_management": `"root"`, "acl.tokens.initial_agents": `{"n1":"a"}`, "acl.tokens.agent_recovery": `"a"`,
+		"acl.enable_key_list_policy": `true`, "acl.enable_token_persistence": `true`, "acl.enable_token_replication": `true`, "acl.tokens.initial_management": `"root"`, "acl.tokens.initial_agents": `{"n1":"a"}`, "acl.tokens.initial_prometheus": `"p"`, "acl.tokens.agent_recovery": `"a"`,
 		"acl.tokens.default": `"b"`, "acl.tokens.agent": `"c"`, "acl.tokens.replication": `"d"`, "acl.tokens.config_file_service_registration": `"e"`, "acl.tokens.dns": `"f"`, "acl_datacenter": `"dc8"`,
 		"audit.enabled": `true`, "audit.reads": `true`, "audit.sink.type": `"x"`, "audit.sink.format": `"x"`, "audit.sink.path": `"/a.json"`, "audit.sink.delivery_guarantee": `"x"`,
 		"audit.sink.mode": `"0640"`, "audit.sink.rotate_bytes": `1`, "audit.sink.rotate_duration": `"1h0m0s"`, "audit.sink.rotate_max_files": `2`,

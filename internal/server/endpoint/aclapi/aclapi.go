@@ -33,6 +33,8 @@ type Config struct {
 	InitialManagement string
 	// InitialAgents maps node names to the secrets of the agent tokens that the leader of a new cluster creates.
 	InitialAgents map[string]string
+	// InitialPrometheus is the secret of the token for Prometheus that the leader of a new cluster creates, or "".
+	InitialPrometheus string
 	// NodeName is the agent's name, which is reported in expanded tokens.
 	NodeName string
 	// DataDir may contain the file ResetFile.

@@ -15,6 +15,7 @@ import (
 
 	"github.com/google/uuid"
 
+	"github.com/ctl-sh/ctl/internal/api"
 	"github.com/ctl-sh/ctl/internal/httpapi"
 	"github.com/ctl-sh/ctl/internal/state/acl"
 	"github.com/ctl-sh/ctl/internal/util/failure"
@@ -119,7 +120,7 @@ func (a *aclAPI) initACLsAndReapTokens(ctx context.Context) error {
 		if err := a.trackUsesFromStart(ctx); err != nil {
 			return err
 		}
-		if err := a.createInitialAgentTokens(ctx); err != nil {
+		if err := a.createInitialTokens(ctx); err != nil {
 			return err
 		}
 		if err := a.applyCommand(ctx, acl.TypeStart, &start); err != nil {
@@ -154,9 +155,9 @@ func (a *aclAPI) trackUsesFromStart(ctx context.Context) error {
 	return err
 }
 
-// createInitialAgentTokens creates the tokens of InitialAgents. The management token is created after them: once it
-// exists, the next leader does not recreate a token that an operator has deleted.
-func (a *aclAPI) createInitialAgentTokens(ctx context.Context) error {
+// createInitialTokens creates the tokens of InitialAgents and InitialPrometheus. The management token is created after
+// them: once it exists, the next leader does not recreate a token that an operator has deleted.
+func (a *aclAPI) createInitialTokens(ctx context.Context) error {
 	if a.InitialManagement == "" || a.IsSecondary() {
 		return nil
 	}
@@ -186,7 +187,44 @@ func (a *aclAPI) createInitialAgentTokens(ctx context.Context) error {
 			return err
 		}
 	}
-	return nil
+	err := a.createInitialPrometheusToken(ctx)
+	if failure.KindOf(err) == failure.Invalid {
+		a.Logger.Error("failed to create Prometheus token; fix acl.tokens.initial_prometheus", "error", err)
+		return nil
+	}
+	return err
+}
+
+// createInitialPrometheusToken creates the token of InitialPrometheus and its policy. A previous leader may have
+// created either.
+func (a *aclAPI) createInitialPrometheusToken(ctx context.Context) error {
+	if a.InitialPrometheus == "" {
+		return nil
+	}
+	if a.InitialPrometheus == a.InitialManagement {
+		return failure.New(failure.Invalid, "the SecretID must differ from acl.tokens.initial_management")
+	}
+	tx, _ := a.DB.Read()
+	if old, _, err := acl.TokenBySecret(nil, tx, a.InitialPrometheus); old != nil || err != nil {
+		return err
+	}
+	policy, _, err := acl.PolicyByName(nil, tx, api.PrometheusPolicyName)
+	if err != nil {
+		return err
+	}
+	if policy == nil {
+		policy = &acl.Policy{ID: uuid.NewString(), Name: api.PrometheusPolicyName, Rules: api.PrometheusPolicyRules}
+		if err := a.applyCommand(ctx, acl.TypePolicy, &acl.PolicyChange{Op: acl.Create, Policy: *policy}); err != nil {
+			return err
+		}
+	}
+	return a.applyCommand(ctx, acl.TypeToken, &acl.TokenChange{Op: acl.Create, Token: acl.Token{
+		AccessorID:  uuid.NewString(),
+		SecretID:    a.InitialPrometheus,
+		Description: api.PrometheusTokenDescription,
+		Created:     time.Now().UnixNano(),
+		Grants:      acl.Grants{Policies: []acl.Link{{ID: policy.ID}}},
+	}})
 }
 
 func (a *aclAPI) deleteExpiredTokens(ctx context.Context, now time.Time) error {

@@ -9,19 +9,20 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
+	"github.com/ctl-sh/ctl/internal/api"
 	"github.com/ctl-sh/ctl/internal/server/endpoint"
 	"github.com/ctl-sh/ctl/internal/server/endpoint/aclapi"
 	"github.com/ctl-sh/ctl/internal/state/acl"
 	"github.com/ctl-sh/ctl/internal/state/store/storetest"
 )
 
-// TestInitialAgentTokens checks that a new cluster has the tokens of acl.tokens.initial_agents, and that the next
-// leader does not recreate a deleted one.
-func TestInitialAgentTokens(t *testing.T) {
+// TestInitialTokens checks that a new cluster has the tokens of acl.tokens.initial_agents and initial_prometheus, and
+// that the next leader does not recreate a deleted one.
+func TestInitialTokens(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := &testServer{t: t, db: storetest.Open(t, acl.Module())}
 		e := aclapi.New(endpoint.Deps{Datacenter: "dc1", DB: s.db, Applier: s, Logger: slog.New(slog.DiscardHandler)}, aclapi.Config{
-			Enabled: true, InitialManagement: managementSecret,
+			Enabled: true, InitialManagement: managementSecret, InitialPrometheus: "secret 5",
 			InitialAgents: map[string]string{"n1": "secret 1", "n2": "secret 2", "n3": "secret 3", "Not valid": "secret 4"},
 		})
 		lead := func() {
@@ -52,7 +53,7 @@ func TestInitialAgentTokens(t *testing.T) {
 			t.Fatal(err)
 		}
 		lead()
-		if d := cmp.Diff(secrets(), []string{managementSecret, acl.AnonymousSecret, "secret 1", "secret 2", "secret 3"}); d != "" {
+		if d := cmp.Diff(secrets(), []string{managementSecret, acl.AnonymousSecret, "secret 1", "secret 2", "secret 3", "secret 5"}); d != "" {
 			t.Errorf("tokens of a new cluster (- got, + want):\n%s", d)
 		}
 		tx, _ := s.db.Read()
@@ -63,11 +64,20 @@ func TestInitialAgentTokens(t *testing.T) {
 		}) {
 			t.Errorf("token of n2 = %+v, %v", token, err)
 		}
-		if _, err := s.Apply(t.Context(), acl.TypeDeleteTokens, &acl.TokenDeletion{Accessors: []string{token.AccessorID}}); err != nil {
+		policy, _, err := acl.PolicyByName(nil, tx, api.PrometheusPolicyName)
+		if err != nil || policy == nil || policy.Rules != api.PrometheusPolicyRules {
+			t.Fatalf("policy for Prometheus = %+v, %v", policy, err)
+		}
+		scraper, _, err := acl.TokenBySecret(nil, tx, "secret 5")
+		if err != nil || !cmp.Equal(scraper.Grants, acl.Grants{Policies: []acl.Link{{ID: policy.ID}}}) {
+			t.Errorf("token for Prometheus = %+v, %v, want only the policy %s", scraper, err, policy.ID)
+		}
+		deletion := &acl.TokenDeletion{Accessors: []string{token.AccessorID, scraper.AccessorID}}
+		if _, err := s.Apply(t.Context(), acl.TypeDeleteTokens, deletion); err != nil {
 			t.Fatal(err)
 		}
 		lead()
-		if slices.Contains(secrets(), "secret 2") {
+		if slices.Contains(secrets(), "secret 2") || slices.Contains(secrets(), "secret 5") {
 			t.Error("the next leader has created a token again that was deleted")
 		}
 	})
