@@ -157,6 +157,9 @@ func TestExamples(t *testing.T) {
 		if err != nil || !e.IsDir() || path == root {
 			return err
 		}
+		if e.Name() == "monitoring" { // for Prometheus and Grafana
+			return filepath.SkipDir
+		}
 		entries, err := os.ReadDir(path)
 		if err != nil || !strings.Contains(strings.Join(entryNames(entries), " "), ".") {
 			return err

@@ -140,7 +140,7 @@ func TestShippedConfigurations(t *testing.T) {
 			if dir := filepath.Dir(path); filepath.Base(dir) != "packaging" {
 				path = dir // as -config-dir names it
 			}
-			if !slices.Contains(paths, path) {
+			if !slices.Contains(paths, path) && filepath.Base(path) != "monitoring" { // for Prometheus and Grafana
 				paths = append(paths, path)
 			}
 		}
