@@ -128,6 +128,40 @@ func TestLinksResolve(t *testing.T) {
 	}
 }
 
+// TestAlertsLinkToTroubleshooting checks that every shipped alert links to a troubleshooting entry that names it, and
+// is listed in the monitoring guide.
+func TestAlertsLinkToTroubleshooting(t *testing.T) {
+	t.Parallel()
+	read := func(name string) string {
+		text, err := os.ReadFile(filepath.Join(root, filepath.FromSlash(name)))
+		if err != nil {
+			t.Fatal(err)
+		}
+		return string(text)
+	}
+	entries := map[string]string{} // by URL
+	for entry := range strings.SplitSeq(read("docs/how-to/troubleshooting.md"), "\n## ") {
+		heading, text, _ := strings.Cut(entry, "\n")
+		entries["https://"+modulePath+"blob/main/docs/how-to/troubleshooting.md#"+anchorForHeading(heading)] = text
+	}
+	guide := read("docs/how-to/monitoring.md")
+	alerts := strings.Split(read("configs/monitoring/alerts.yml"), "- alert: ")[1:]
+	if len(alerts) < 8 {
+		t.Fatalf("only %d alerts found", len(alerts))
+	}
+	for _, rule := range alerts {
+		name, _, _ := strings.Cut(rule, "\n")
+		_, url, _ := strings.Cut(rule, "runbook_url: ")
+		url, _, _ = strings.Cut(url, "\n")
+		if !strings.Contains(entries[url], "`"+name+"`") {
+			t.Errorf("%s links to %q, want a troubleshooting entry that names the alert", name, url)
+		}
+		if !strings.Contains(guide, "`"+name+"`") {
+			t.Errorf("the monitoring guide does not list %s", name)
+		}
+	}
+}
+
 var (
 	shell  = regexp.MustCompile("(?ms)^ *```sh\n(.*?)^ *```$")
 	prompt = regexp.MustCompile(`(?m)^ *\$ .*$`)

@@ -113,6 +113,7 @@ func (a *apiClient) fetchGossipKey(ctx context.Context) (string, error) {
 type aclToken struct {
 	SecretID          string `json:",omitempty"`
 	Description       string
+	Policies          []aclPolicy         `json:",omitempty"`
 	NodeIdentities    []map[string]string `json:",omitempty"`
 	TemplatedPolicies []map[string]string `json:",omitempty"`
 }

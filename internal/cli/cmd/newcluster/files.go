@@ -62,6 +62,7 @@ func renderReadme(c *clusterSpec) []byte {
 type clusterSecrets struct {
 	gossipKey       string
 	managementToken string            // "" for a host that is added later
+	prometheusToken string            // "" without -prometheus, and for a host that is added later
 	agentTokens     map[string]string // by host name
 }
 
@@ -120,6 +121,7 @@ type agentSecretConfig struct {
 type aclTokens struct {
 	InitialManagement string            `json:"initial_management,omitempty"`
 	InitialAgents     map[string]string `json:"initial_agents,omitempty"`
+	InitialPrometheus string            `json:"initial_prometheus,omitempty"`
 	Agent             string            `json:"agent"`
 	Services          string            `json:"config_file_service_registration"`
 	DNS               string            `json:"dns"`
@@ -147,6 +149,7 @@ func (k *clusterSecrets) generateHostFiles(c *clusterSpec, m hostSpec, ca *certg
 	s.ACL.Tokens = aclTokens{Agent: k.agentTokens[m.Name], Services: k.agentTokens[m.Name], DNS: k.agentTokens[m.Name]}
 	if m.Server && k.managementToken != "" {
 		s.ACL.Tokens.InitialManagement, s.ACL.Tokens.InitialAgents = k.managementToken, k.agentTokens
+		s.ACL.Tokens.InitialPrometheus = k.prometheusToken
 	}
 	if all[secretsFile], err = marshalIndentedJSON(s); err != nil {
 		return nil, err

@@ -12,6 +12,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"maps"
 	"net/http"
 	"os"
 	"os/exec"
@@ -34,6 +35,7 @@ type initOptions struct {
 	servers, clients []string
 	datacenter       string
 	add, renew       bool
+	prometheus       bool
 	join             string
 }
 
@@ -56,11 +58,16 @@ the other hosts.
 To add hosts to a running cluster, use -add with the cluster's DIR. For each new
 host, the command prints an invitation: a single-use code that expires after one
 hour. To install the agent without SSH, run "ctl init -join INVITATION" on the
-new host.`,
+new host.
+
+To monitor the cluster, pass -prometheus. It writes a Prometheus configuration,
+alert rules and a read-only token to DIR/prometheus. You can also run it later,
+with only the DIR of a running cluster.`,
 		Example: `ctl init -servers 10.0.0.1,10.0.0.2,10.0.0.3 -clients web=10.0.0.4 my-cluster
 ctl init -add -clients db=10.0.0.5 my-cluster
 ctl init -join INVITATION       # on the new host, as root
-ctl init -renew my-cluster      # renew the certificates`,
+ctl init -renew my-cluster      # renew the certificates
+ctl init -prometheus my-cluster # set up Prometheus for a running cluster`,
 		Args: cobra.ArbitraryArgs,
 		RunE: func(cmd *cobra.Command, args []string) error { return o.runInit(cmd, args) },
 	}
@@ -72,6 +79,7 @@ ctl init -renew my-cluster      # renew the certificates`,
 	fl.StringVar(&o.join, "join", "", "install the agent on this host using an `INVITATION` code from -add (or "+
 		"@FILE, or - for stdin); if you pass DIR, write the files to DIR without installing")
 	fl.BoolVar(&o.renew, "renew", false, "renew the certificates for all hosts in DIR")
+	fl.BoolVar(&o.prometheus, "prometheus", false, "write a Prometheus configuration, alert rules and a token to DIR/prometheus")
 	o.change = f.FileChange(cmd)
 	return cmd
 }
@@ -87,6 +95,8 @@ func (o *initOptions) runInit(cmd *cobra.Command, args []string) error {
 	switch {
 	case modes > 1:
 		return cli.Usagef(cmd, "-add, -join and -renew cannot be used together")
+	case o.prometheus && modes > 0:
+		return cli.Usagef(cmd, "-prometheus cannot be used with -add, -join or -renew; run `ctl init -prometheus DIR` separately")
 	case len(args) > 1:
 		return cli.Usagef(cmd, "too many arguments; specify one directory, and pass hosts as comma-separated lists to -servers and -clients")
 	case o.join != "" && hasHosts:
@@ -101,6 +111,8 @@ func (o *initOptions) runInit(cmd *cobra.Command, args []string) error {
 		return o.renewCertificates(args[0])
 	case o.add && !hasHosts:
 		return cli.Usagef(cmd, "-add requires -clients or -servers")
+	case o.prometheus && !hasHosts && !cmd.Flags().Changed("datacenter"):
+		return o.addPrometheusToRunningCluster(cmd.Context(), args[0])
 	case o.add && cmd.Flags().Changed("datacenter"):
 		return cli.Usagef(cmd, "-datacenter cannot be used with -add; it applies only to new clusters")
 	case o.add:
@@ -117,6 +129,8 @@ func (o *initOptions) runInit(cmd *cobra.Command, args []string) error {
 func (o *initOptions) createClusterDir(ctx context.Context, dir string) error {
 	if empty, err := isMissingOrEmptyDir(dir); err != nil {
 		return err
+	} else if !empty && o.prometheus {
+		return cli.Failf("%s is not empty. Nothing was written; to set up Prometheus for an existing cluster, omit -servers and -clients", dir)
 	} else if !empty {
 		return cli.Failf("%s is not empty. Nothing was written; choose a different directory, or use -add to add hosts to an existing cluster", dir)
 	}
@@ -139,6 +153,14 @@ func (o *initOptions) createClusterDir(ctx context.Context, dir string) error {
 	k := generateClusterSecrets(c)
 	all := fileSet{caCertFile: ca.CertPEM, caKeyFile: ca.KeyPEM, managementTokenFile: []byte(k.managementToken + "\n"), installFile: clusterInstallScript}
 	all[readmeFile], all[".gitignore"] = renderReadme(c), []byte("*secret*\n*-key.pem\n")
+	if o.prometheus {
+		k.prometheusToken = uuid.NewString()
+		files, err := generatePrometheusFiles(c, ca, k.prometheusToken)
+		if err != nil {
+			return err
+		}
+		maps.Copy(all, files)
+	}
 	for _, m := range c.Hosts {
 		hostFiles, err := k.generateHostFiles(c, m, ca)
 		if err != nil {
@@ -156,6 +178,9 @@ func (o *initOptions) createClusterDir(ctx context.Context, dir string) error {
 		return err
 	}
 	fmt.Fprint(o.f.Streams.Err, formatNextSteps(dir, c))
+	if o.prometheus {
+		fmt.Fprint(o.f.Streams.Err, formatPrometheusSteps(dir))
+	}
 	return nil
 }
 
@@ -273,6 +298,24 @@ func (o *initOptions) renewCertificates(dir string) error {
 	return nil
 }
 
+// connectWithManagementToken returns a client that uses the management token in dir, which it verifies.
+func connectWithManagementToken(ctx context.Context, dir string, serverURLs []string, ca *certgen.CA) (*apiClient, error) {
+	tokenFile := filepath.Join(dir, managementTokenFile)
+	token, err := os.ReadFile(tokenFile)
+	if err != nil {
+		return nil, err
+	}
+	server, err := connectToAnyServer(ctx, serverURLs, pinnedCATLSConfig(sha256.Sum256(ca.Cert.Raw), ca.Cert), strings.TrimSpace(string(token)))
+	if err != nil {
+		return nil, err
+	}
+	_, err = server.Get(ctx, "/v1/acl/token/self", client.Options{}, nil)
+	if client.StatusCode(err) == http.StatusForbidden {
+		return nil, cli.Failf("The cluster rejected the token in %s: %w. Write the SecretID of a management token to that file", tokenFile, err)
+	}
+	return server, err
+}
+
 // addHostsToRunningCluster adds hosts to a running cluster, or replaces existing ones.
 func (o *initOptions) addHostsToRunningCluster(ctx context.Context, dir string) error {
 	c, ca, err := loadClusterDir(dir)
@@ -292,19 +335,8 @@ func (o *initOptions) addHostsToRunningCluster(ctx context.Context, dir string) 
 	if ok, err := o.change.Begin("add %s to the cluster defined in %s", &clusterSpec{Hosts: added}, dir); !ok {
 		return err
 	}
-	tokenFile := filepath.Join(dir, managementTokenFile)
-	token, err := os.ReadFile(tokenFile)
+	server, err := connectWithManagementToken(ctx, dir, serverURLs, ca)
 	if err != nil {
-		return err
-	}
-	server, err := connectToAnyServer(ctx, serverURLs, pinnedCATLSConfig(sha256.Sum256(ca.Cert.Raw), ca.Cert), strings.TrimSpace(string(token)))
-	if err != nil {
-		return err
-	}
-	_, err = server.Get(ctx, "/v1/acl/token/self", client.Options{}, nil)
-	if client.StatusCode(err) == http.StatusForbidden {
-		return cli.Failf("The cluster rejected the token in %s: %w. Write the SecretID of a management token to that file", tokenFile, err)
-	} else if err != nil {
 		return err
 	}
 	k := &clusterSecrets{agentTokens: map[string]string{}}
@@ -328,6 +360,9 @@ func (o *initOptions) addHostsToRunningCluster(ctx context.Context, dir string) 
 		return err
 	}
 	if err := (fileSet{clusterFile: list, readmeFile: renderReadme(c)}).writeFilesToDir(dir); err != nil {
+		return err
+	}
+	if err := o.updatePrometheusTargets(dir, c); err != nil {
 		return err
 	}
 	for _, m := range added {

@@ -113,9 +113,9 @@ func TestFilesOfACluster(t *testing.T) {
 // TestSecretsAreMarked checks that only files that are marked as secret, and readable only by their owner, contain one.
 func TestSecretsAreMarked(t *testing.T) {
 	t.Parallel()
-	dir, all := createTestCluster(t, "-servers", "10.0.0.1", "-clients", "10.0.0.2")
+	dir, all := createTestCluster(t, "-servers", "10.0.0.1", "-clients", "10.0.0.2", "-prometheus")
 	s := decodeJSON[agentSecretConfig](t, all[hostDir("server1")+"/"+secretsFile])
-	hidden := []string{"PRIVATE KEY", s.Encrypt, s.ACL.Tokens.InitialManagement}
+	hidden := []string{"PRIVATE KEY", s.Encrypt, s.ACL.Tokens.InitialManagement, s.ACL.Tokens.InitialPrometheus}
 	for _, token := range s.ACL.Tokens.InitialAgents {
 		hidden = append(hidden, token)
 	}
@@ -183,6 +183,11 @@ func TestInvalidArguments(t *testing.T) {
 		{"-add -renew " + full, "-add, -join and -renew cannot be used together"},
 		{"-add -clients 10.0.0.2 x", "x is not a cluster directory"},
 		{"-add -clients server1=10.0.0.2 " + full, "-clients: the cluster already has a host named server1 with a different role"},
+		{"-prometheus", "missing DIR argument"},
+		{"-prometheus x", "x is not a cluster directory"},
+		{"-prometheus -renew " + full, "-prometheus cannot be used with -add, -join or -renew"},
+		{"-prometheus -datacenter west " + full, "a cluster requires at least one server"},
+		{"-prometheus -servers 10.0.0.1 " + full, full + " is not empty. Nothing was written; to set up Prometheus"},
 		{"-join x", "The invitation is invalid or truncated"},
 		{"-renew -clients 10.0.0.2 " + full, "-renew applies to all hosts"},
 	} {

@@ -39,7 +39,20 @@ denied monitor snapshot save denied.snap
 run tokens list-and-revoke-tokens
 if run tokens list-and-revoke-tokens | grep -F -f my-cluster/secret/shop.token; then fail "the list shows a secret"; fi
 
-run monitoring scrape-metrics-with-prometheus
+mkdir my-cluster/prometheus
+mount -t tmpfs -o ro tmpfs my-cluster/prometheus
+expect 'read-only file system' ctl init -prometheus my-cluster
+umount my-cluster/prometheus
+if ctl acl token list | grep Prometheus; then fail "a failed ctl init -prometheus has left a token"; fi
+run monitoring set-up-prometheus
+scraper=$(cat my-cluster/prometheus/dc1/secret.token)
+expect '^consul_up 1$' curl -sS --cacert my-cluster/authority.pem -H "Authorization: Bearer $scraper" \
+  https://10.0.0.4:8501/v1/ctl/metrics/health
+echo '# edited' >>my-cluster/prometheus/alerts.yml
+run monitoring set-up-prometheus
+equal "$scraper" cat my-cluster/prometheus/dc1/secret.token
+equal '# edited' tail -n 1 my-cluster/prometheus/alerts.yml
+run monitoring configure-prometheus-manually
 run monitoring plugins-and-scripts
 run prometheus register-a-target
 equal 403 curl -s -o /dev/null -w '%{http_code}' --cacert my-cluster/authority.pem https://10.0.0.1:8501/metrics
@@ -48,7 +61,7 @@ mkdir prometheus
 cp my-cluster/authority.pem my-cluster/secret/monitoring.token prometheus
 {
   echo 'global: { scrape_interval: 1s }'
-  cat "$GUIDES/monitoring/scrape-metrics-with-prometheus.1.yaml"
+  cat "$GUIDES/monitoring/configure-prometheus-manually.1.yaml"
 } >prometheus/prometheus.yml
 prometheus --config.file=prometheus/prometheus.yml --storage.tsdb.path=prometheus/data --log.level=warn &
 prometheus=$!
