@@ -128,7 +128,7 @@ func (f *Forwarder) sendWriteWithFailover(ctx context.Context, addr string, req 
 		for {
 			silent := !f.respondsToProbe(ctx, f.cfg.Pool, addr, lanProbe.timeout) && ctx.Err() == nil
 			// The second probe has a longer timeout, because the write may still succeed on a busy server.
-			if silent && f.startFailoverSearch("", addr, 0).waitForResult(ctx) && !f.respondsToProbe(ctx, f.cfg.Pool, addr, wanProbe.timeout) {
+			if silent && f.startFailoverSearch("", addr, 0).waitForResult(ctx) && f.ignoresProbe(ctx, addr, wanProbe.timeout) {
 				cancel(errUnresponsive)
 			}
 			if !backoff.Sleep(ctx, writeProbeInterval) {

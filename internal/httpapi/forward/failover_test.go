@@ -58,6 +58,14 @@ func slowServer(probe time.Duration, kind failure.Kind) fakeServer {
 	}
 }
 
+// stoppingServer refuses probes, but finishes a write after a minute.
+func stoppingServer(ctx context.Context, req *httpapi.WireRequest) (*httpapi.WireResponse, error) {
+	if !req.IsWrite() {
+		return nil, failure.New(failure.Unavailable, "connection refused")
+	}
+	return slowServer(0, failure.OutcomeUnknown)(ctx, req)
+}
+
 // startWithServers returns a running Forwarder in localDC, and the addresses of dc1's servers in its order of
 // preference.
 func startWithServers(t *testing.T, localDC string, servers [3]fakeServer) (f *Forwarder, addrs []string) {
@@ -107,6 +115,7 @@ func TestFailover(t *testing.T) {
 		{"a write is dropped", "dc1", write, servers{dropped, withLeader, dropped}, giveUp, failure.OutcomeUnknown, 1},
 		{"a write was never sent", "dc1", write, servers{unconnected, withLeader, dropped}, giveUp, failure.Unavailable, 1},
 		{"a write waits for a busy server", "dc1", write, servers{slowServer(time.Second, failure.OutcomeUnknown), withLeader, dropped}, time.Minute, failure.Internal, 1},
+		{"a write waits for a stopping server", "dc1", write, servers{stoppingServer, withLeader, dropped}, time.Minute, failure.Internal, 1},
 		{"a write waits if no other server has a leader", "dc1", write, servers{dropped, withoutLeader, dropped}, time.Minute, failure.Internal, 0},
 	} {
 		t.Run(c.name, func(t *testing.T) {

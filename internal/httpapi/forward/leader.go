@@ -31,14 +31,14 @@ func (f *Forwarder) sendToLeader(ctx context.Context, leaderID, addr string, req
 	return resp, err
 }
 
-// awaitLeaderReplaced blocks until another server is the leader and the old leader does not respond to a probe. It
+// awaitLeaderReplaced blocks until another server is the leader and a probe of the old leader times out. It
 // returns false if ctx is done first.
 func (f *Forwarder) awaitLeaderReplaced(ctx context.Context, oldLeaderID, addr string) bool {
 	again := time.NewTicker(lanProbe.delay)
 	defer again.Stop()
 	for ctx.Err() == nil {
-		if now, _, _ := f.cfg.Server.Leader(); now != "" && now != oldLeaderID && !f.respondsToProbe(ctx, f.cfg.Pool, addr, lanProbe.timeout) {
-			return ctx.Err() == nil
+		if now, _, _ := f.cfg.Server.Leader(); now != "" && now != oldLeaderID && f.ignoresProbe(ctx, addr, lanProbe.timeout) {
+			return true
 		}
 		select {
 		case <-again.C:

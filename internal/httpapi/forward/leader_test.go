@@ -16,16 +16,18 @@ import (
 // TestWriteToAReplacedLeader sends a write to a leader that needs a minute for it, and is replaced after a second.
 func TestWriteToAReplacedLeader(t *testing.T) {
 	const slow, election = time.Minute, time.Second
+	silent := slowServer(slow, failure.OutcomeUnknown)
 	for _, c := range []struct {
 		name     string
 		replaced bool
-		alive    bool // the old leader responds to the probe
+		leader   fakeServer
 		limit    time.Duration
 		kind     failure.Kind
 	}{
-		{"replaced and silent", true, false, election + lanProbe.delay + lanProbe.timeout, failure.OutcomeUnknown},
-		{"replaced, and answers", true, true, slow, failure.Internal},
-		{"not replaced", false, false, slow, failure.Internal},
+		{"replaced and silent", true, silent, election + lanProbe.delay + lanProbe.timeout, failure.OutcomeUnknown},
+		{"replaced, and answers", true, slowServer(time.Millisecond, failure.OutcomeUnknown), slow, failure.Internal},
+		{"replaced, and stopping", true, stoppingServer, slow, failure.Internal},
+		{"not replaced", false, silent, slow, failure.Internal},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -38,16 +40,7 @@ func TestWriteToAReplacedLeader(t *testing.T) {
 					return "s2", "10.0.0.2:8300", false
 				}}})
 				f.send = func(ctx context.Context, _ *rpc.Pool, _ string, req *httpapi.WireRequest) (*httpapi.WireResponse, error) {
-					wait := slow
-					if req.Path == probeRequest.Path && c.alive {
-						wait = time.Millisecond
-					}
-					select {
-					case <-time.After(wait):
-						return &httpapi.WireResponse{}, nil
-					case <-ctx.Done():
-						return nil, failure.Wrap(failure.OutcomeUnknown, ctx.Err())
-					}
+					return c.leader(ctx, req)
 				}
 				_, err := f.Forward(t.Context(), httpapi.Leader, "", &httpapi.WireRequest{Method: http.MethodPut, Path: "/v1/kv/a"})
 				if took := time.Since(began); took > c.limit || c.limit == slow && took != slow || failure.KindOf(err) != c.kind {

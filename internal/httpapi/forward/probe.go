@@ -81,17 +81,32 @@ type probeKey struct {
 	timeout time.Duration
 }
 
-// respondsToProbe reports whether the server at addr responds in time. Concurrent callers share one probe, so that a
-// busy server does not get another request for each one that is late.
+// respondsToProbe reports whether the server at addr responds in time.
 func (f *Forwarder) respondsToProbe(ctx context.Context, pool *rpc.Pool, addr string, timeout time.Duration) bool {
+	return f.probe(ctx, pool, addr, timeout) == nil
+}
+
+// ignoresProbe reports whether a probe of the server at addr in the local datacenter times out. Only that is a reason to
+// abandon a write: a stopping server refuses the probe but finishes its writes, and a crash fails them anyway.
+func (f *Forwarder) ignoresProbe(ctx context.Context, addr string, timeout time.Duration) bool {
+	return failure.Is(f.probe(ctx, f.cfg.Pool, addr, timeout), failure.Timeout) && ctx.Err() == nil
+}
+
+// probe fails with failure.Timeout if the server at addr does not respond in time. Concurrent callers share one probe,
+// so that a busy server does not get another request for each one that is late.
+func (f *Forwarder) probe(ctx context.Context, pool *rpc.Pool, addr string, timeout time.Duration) error {
 	key := probeKey{pool, addr, timeout}
 	_, err := f.liveness.do(ctx, key, func(ctx context.Context) (*httpapi.WireResponse, error) {
 		ctx, cancel := context.WithTimeout(ctx, timeout)
 		defer cancel()
 		req := probeRequest
-		return f.send(ctx, pool, addr, &req)
+		resp, err := f.send(ctx, pool, addr, &req)
+		if err != nil && ctx.Err() != nil {
+			return nil, failure.Wrap(failure.Timeout, errUnresponsive)
+		}
+		return resp, err
 	})
-	return err == nil
+	return err
 }
 
 // pickResponsiveServer returns a server in the local datacenter that responds to a probe. A stream may be idle for a
