@@ -221,7 +221,8 @@ func (a *rpcAttacker) tryAllProtocols() {
 // forwardAllRoutes sends requests about the protected objects to every route of the HTTP API, including the internal
 // ones.
 func (a *rpcAttacker) forwardAllRoutes() {
-	clientRoutes := regexp.MustCompile(`^/v1/internal/(acl/rules|ctl/ca/sign|snapshot/.*)$`)
+	clientRoutes := regexp.MustCompile(
+		`^/v1/(internal/(acl/rules|ctl/ca/sign|ctl/limits|health-export|snapshot/.*)|ctl/usage/report)$`)
 	wildcard := regexp.MustCompile(`\{.*\}`)
 	voter := a.voters()[0]
 	inner, err := (&httpapi.WireRequest{Method: http.MethodPut, Path: "/v1/agent/leave"}).MarshalMsg(nil)
