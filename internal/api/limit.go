@@ -14,10 +14,14 @@ const LimitsPath = "/v1/ctl/limits"
 const (
 	// MaxLimits is the number of limits that a datacenter can have.
 	MaxLimits = 256
-	// MinLimitRate and MaxLimitRate bound rates other than 0, in requests per second.
-	MinLimitRate, MaxLimitRate = 0.01, 1_000_000
-	// MinLimitTTL and MaxLimitTTL bound the time until a limit expires.
-	MinLimitTTL, MaxLimitTTL = time.Second, 30 * 24 * time.Hour
+	// MinLimitRate is the lowest rate other than 0, in requests per second.
+	MinLimitRate = 0.01
+	// MaxLimitRate is the highest rate, in requests per second.
+	MaxLimitRate = 1_000_000
+	// MinLimitTTL is the shortest time until a limit expires.
+	MinLimitTTL = time.Second
+	// MaxLimitTTL is the longest time until a limit expires.
+	MaxLimitTTL = 30 * 24 * time.Hour
 	// DefaultLimitTTL is the time until a limit expires if the request sets none.
 	DefaultLimitTTL = time.Hour
 )

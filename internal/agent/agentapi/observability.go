@@ -40,7 +40,7 @@ func (a *API) handleGetMetrics(ctx context.Context, r *httpapi.Request) (*httpap
 
 func (a *API) handleGetPrometheusMetrics(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
 	ctx = auth.WithMaxWait(ctx, scrapeTokenWait)
-	format := expfmt.Negotiate(r.Header)
+	format := expfmt.NegotiateAccept(r.Header, expfmt.DefaultAcceptedFormats()...)
 	return a.authorizeAndRenderMetrics(ctx, r, string(format), func(w io.Writer) error {
 		return a.Metrics.WritePrometheus(w, format)
 	})

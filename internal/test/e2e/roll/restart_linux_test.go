@@ -48,7 +48,7 @@ func TestIntegrationLoadDetectsDisruption(t *testing.T) {
 	c.await("web to disappear", func() error {
 		dns, health := lookUp(c.nodes[0], "web"), l.findInstance(c.nodes[0], "web")
 		if isRetryable(dns) || isRetryable(health) || len(l.kinds()) < 4 || l.commands[3].Running() {
-			return fmt.Errorf("DNS: %v; health: %v; problems: %q", dns, health, l.kinds()) //nolint:errorlint // may be nil
+			return fmt.Errorf("DNS: %v; health: %v; problems: %q", dns, health, l.kinds())
 		}
 		return nil
 	})
