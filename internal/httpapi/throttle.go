@@ -31,19 +31,22 @@ type Excess struct {
 	RetryAfter time.Duration
 }
 
-// neverThrottled lists the route prefixes that limits on callers do not apply to.
+// neverThrottled lists the routes that limits on callers do not apply to. A trailing slash makes an entry a prefix.
 var neverThrottled = []string{
 	// Operators need these to find the caller, lift the limit and repair the cluster.
 	api.LimitsPath, api.TopPath, "/v1/status/", "/v1/operator/raft/", "/v1/operator/autopilot/",
 	"/metrics", "/v1/agent/metrics",
 	// Without these, healthy clients would lose their locks, fail their TTL checks or drop out of the mesh.
-	"/v1/session/renew/", "/v1/agent/connect/",
+	// Leaf certificates are limited, because each new name costs a signature and a Raft write.
+	"/v1/session/renew/", "/v1/agent/connect/authorize", "/v1/agent/connect/ca/roots",
 	"/v1/agent/check/pass/", "/v1/agent/check/warn/", "/v1/agent/check/fail/", "/v1/agent/check/update/",
 }
 
 // isThrottled reports whether limits on callers apply to r.
 func isThrottled(r *Route) bool {
-	return !r.Internal && !slices.ContainsFunc(neverThrottled, func(p string) bool { return strings.HasPrefix(r.Pattern, p) })
+	return !r.Internal && !slices.ContainsFunc(neverThrottled, func(p string) bool {
+		return r.Pattern == p || strings.HasSuffix(p, "/") && strings.HasPrefix(r.Pattern, p)
+	})
 }
 
 // throttleCaller charges a request to its token and node, once on each agent that it passes, and rejects it if it is

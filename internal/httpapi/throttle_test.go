@@ -54,6 +54,11 @@ func TestWhatIsThrottled(t *testing.T) {
 			{Route{Method: "PUT", Pattern: "/v1/session/renew/id"}, WireRequest{}, 200, nil},
 			{Route{Method: "PUT", Pattern: "/v1/agent/check/pass/id"}, WireRequest{}, 200, nil},
 			{Route{Method: "DELETE", Pattern: "/v1/ctl/limits"}, WireRequest{}, 200, nil},
+			{Route{Method: "GET", Pattern: "/v1/ctl/top"}, WireRequest{}, 200, nil},
+			{Route{Method: "GET", Pattern: "/v1/ctl/topology"}, WireRequest{}, 429, []string{"n"}},
+			{Route{Method: "GET", Pattern: "/v1/agent/connect/ca/roots"}, WireRequest{}, 200, nil},
+			{Route{Method: "GET", Pattern: "/v1/agent/connect/ca/leaf/web"}, WireRequest{}, 429, []string{"n"}},
+			{Route{Method: "GET", Pattern: "/v1/agent/connect/ca/leaf/web"}, WireRequest{FromAgent: true}, 200, nil},
 		} {
 			var charged []string
 			c.route.Where, c.route.Handle = Leader, noopHandler
