@@ -111,6 +111,7 @@ func New(cfg Config) (*Agent, error) {
 		ref: &backRef{},
 	}
 	a.rt.Store(cfg.Runtime)
+	a.callerLimits = throttle.New(a.componentLogger("agent.http"))
 	// A step uses only what earlier steps have built. See backRef for components that call later ones.
 	for _, step := range []func(*config.Runtime) error{
 		a.openDataDirAndIdentity,

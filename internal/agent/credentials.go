@@ -30,6 +30,8 @@ func (a *Agent) newCredentialIssuer(rt *config.Runtime) (*delegation.Issuer, err
 		ACLs:    a.acls,
 		API:     a.apiWithCallerToken(),
 		Caller:  rpc.CallerOf,
+		Charge:  a.callerLimits.Charge,
+		Count:   a.usage.Count,
 		Members: func() (names []string) {
 			for _, m := range a.lan.Members() {
 				names = append(names, m.Name)

@@ -7,7 +7,6 @@ import (
 	"strings"
 
 	"github.com/ctl-sh/ctl/internal/agent/audit"
-	"github.com/ctl-sh/ctl/internal/agent/throttle"
 	"github.com/ctl-sh/ctl/internal/config"
 	"github.com/ctl-sh/ctl/internal/httpapi"
 	"github.com/ctl-sh/ctl/internal/httpapi/httpserver"
@@ -26,7 +25,6 @@ func (a *Agent) initHTTPMux(rt *config.Runtime) error {
 	log := a.componentLogger("agent.http")
 	mounts, home := webUIMounts(rt)
 	a.limits = newRequestLimits(rt.Limits.RequestLimits, a.metrics, log)
-	a.callerLimits = throttle.New(log)
 	a.mux, err = httpapi.NewMux(httpapi.Config{
 		Routes:   slices.Concat(a.agentRoutes(), a.services.newServiceAPI(rt, a.cfg.Logs).Routes(), a.role.routes),
 		Mounts:   mounts,

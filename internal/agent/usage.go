@@ -3,7 +3,9 @@ package agent
 import (
 	"context"
 
+	"github.com/ctl-sh/ctl/internal/agent/delegation"
 	"github.com/ctl-sh/ctl/internal/agent/usage"
+	"github.com/ctl-sh/ctl/internal/api"
 	"github.com/ctl-sh/ctl/internal/api/client"
 	"github.com/ctl-sh/ctl/internal/config"
 	"github.com/ctl-sh/ctl/internal/httpapi"
@@ -27,8 +29,13 @@ func (a *Agent) newUsageServer(rt *config.Runtime) *usage.Server {
 		NodeName: rt.NodeName,
 		Meter:    &a.usage,
 		Authz:    a.acls,
-		Identify: a.acls.Identify,
 		Servers:  a.roster.Servers,
+		Identify: func(secret string) (accessorID, description string) {
+			if delegation.IsCredential(secret) {
+				return api.CredentialToken, ""
+			}
+			return a.acls.Identify(secret)
+		},
 		Send: func(ctx context.Context, addr string, req *httpapi.WireRequest) (*httpapi.WireResponse, error) {
 			return forward.Send(ctx, a.pool, addr, req)
 		},

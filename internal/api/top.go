@@ -29,11 +29,19 @@ const MaxTopRows = 256
 const (
 	// UnknownToken stands for all secrets that belong to no valid token.
 	UnknownToken = "unknown"
+	// CredentialToken stands for all credentials for one request. The server that checks one also counts a read for its
+	// token.
+	CredentialToken = "credential"
 	// AgentAddress is the client address of an agent's own requests, such as anti-entropy and cache refreshes.
 	AgentAddress = "agent"
 	// DNSRoute is the route of DNS queries.
 	DNSRoute = "DNS"
 )
+
+// IsAccessorID reports whether the Token of a [UsageKey] identifies a token.
+func IsAccessorID(token string) bool {
+	return token != "" && token != UnknownToken && token != CredentialToken
+}
 
 // Usage counts requests.
 type Usage struct {
@@ -83,7 +91,8 @@ func (u Usage) Column(name string) float64 {
 // UsageKey identifies a group of requests. Only the fields of its grouping are set. Names have at most 128 bytes, and
 // contain only printable characters.
 type UsageKey struct {
-	// Token is an AccessorID, or "unknown" for invalid tokens. It is empty for DNS queries and if ACLs are disabled.
+	// Token is an AccessorID, "unknown" for invalid tokens, or "credential" for single-request credentials. It is empty
+	// for DNS queries and if ACLs are disabled.
 	Token string `json:",omitempty"`
 	// Node is the name of the agent that received the requests, followed by " (remote)" if it is in another datacenter.
 	Node string `json:",omitempty"`

@@ -13,10 +13,10 @@ import (
 )
 
 const (
-	// excessDelay is how long a request above its caller's limit is held. Without a delay, a client that ignores
+	// ExcessDelay is how long a request above its caller's limit is held. Without a delay, a client that ignores
 	// Retry-After would use as much CPU for rejections as it did for responses. With a second or more, clients would
 	// time out instead of learning the reason.
-	excessDelay = 750 * time.Millisecond
+	ExcessDelay = 750 * time.Millisecond
 	// maxHeldBytes bounds the memory of held requests; further ones are not delayed. Each counts as heldRequestBytes,
 	// plus its body if that has been read.
 	maxHeldBytes     = 128 << 20
@@ -76,7 +76,7 @@ func (m *Mux) throttleCaller(ctx context.Context, x *exchange) *encodedResponse 
 	}
 	size := int64(heldRequestBytes + len(x.req.Body))
 	if m.heldBytes.Add(size) <= maxHeldBytes {
-		backoff.Sleep(ctx, excessDelay)
+		backoff.Sleep(ctx, ExcessDelay)
 	}
 	m.heldBytes.Add(-size)
 	if x.fromAgent {

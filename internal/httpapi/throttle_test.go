@@ -31,8 +31,8 @@ func TestExcessIsHeldAndRejected(t *testing.T) {
 			w, r := httptest.NewRecorder(), httptest.NewRequest("GET", "/v1/x?cached", nil)
 			r.Header.Set("Cache-Control", "stale-if-error=60")
 			m.ServeHTTP(w, r)
-			if got := w.Header().Get("Retry-After"); w.Code != 429 || got != "2" || time.Since(start) != excessDelay {
-				t.Errorf("%s: status %d, Retry-After %q after %v; want 429, 2 after %v", name, w.Code, got, time.Since(start), excessDelay)
+			if got := w.Header().Get("Retry-After"); w.Code != 429 || got != "2" || time.Since(start) != ExcessDelay {
+				t.Errorf("%s: status %d, Retry-After %q after %v; want 429, 2 after %v", name, w.Code, got, time.Since(start), ExcessDelay)
 			}
 		}
 	})
@@ -69,7 +69,7 @@ func TestWhatIsThrottled(t *testing.T) {
 			}})
 			start := time.Now()
 			status := m.ServeWire(t.Context(), &c.request).Status
-			delay := time.Duration(len(c.charged)) * excessDelay
+			delay := time.Duration(len(c.charged)) * ExcessDelay
 			if status != c.status || !slices.Equal(charged, c.charged) || time.Since(start) != delay {
 				t.Errorf("%+v: status %d, charged %q, delay %v; want %d, %q, %v", c.request, status, charged,
 					time.Since(start), c.status, c.charged, delay)

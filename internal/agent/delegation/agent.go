@@ -138,7 +138,7 @@ func (a *Agent) redeemAtIssuer(ctx context.Context, r *Redemption) (*Grant, erro
 		return nil, errInvalid
 	}
 	g, err := rpc.Call(ctx, a.Pool, issuer, redeemMethod, r)
-	if err != nil && !failure.Is(err, failure.PermissionDenied) {
+	if err != nil && !failure.Is(err, failure.PermissionDenied) && !failure.Is(err, failure.RateLimited) {
 		return nil, failure.Newf(failure.Unavailable, "verify credential with server %s: %w", issuer, err)
 	}
 	return g, err

@@ -16,6 +16,7 @@ import (
 
 	agentacl "github.com/ctl-sh/ctl/internal/agent/auth"
 	"github.com/ctl-sh/ctl/internal/agent/delegation"
+	"github.com/ctl-sh/ctl/internal/api"
 	"github.com/ctl-sh/ctl/internal/api/client"
 	"github.com/ctl-sh/ctl/internal/cluster/rpc"
 	"github.com/ctl-sh/ctl/internal/httpapi"
@@ -42,6 +43,25 @@ type fakeServer struct {
 	tokens map[string]authz.Authorizer
 	caller tlsconf.Peer
 	off    bool
+	// limited is a token with a rate of 0, and usage has the counts by token.
+	limited string
+	usage   map[string]api.Usage
+}
+
+func (s *fakeServer) charge(token, _ string) (excess *httpapi.Excess) {
+	s.withLock(func() {
+		if token == s.limited {
+			excess = &httpapi.Excess{Text: "too many"}
+		}
+	})
+	return excess
+}
+
+func (s *fakeServer) count(k api.UsageKey, u api.Usage) {
+	s.withLock(func() {
+		u.Add(s.usage[k.Token])
+		s.usage[k.Token] = u
+	})
 }
 
 func (s *fakeServer) CanServeLocally(httpapi.Placement, string) bool { return true }
@@ -107,7 +127,10 @@ func runWithCluster(t *testing.T, test func(t *testing.T, c *cluster)) {
 func (c *cluster) startServer(ip string) *fakeServer {
 	all, _ := authz.Open{}.Resolve(c.t.Context(), "")
 	s := &fakeServer{tokens: map[string]authz.Authorizer{root: all}, caller: tlsconf.Peer{Node: "db"}}
+	s.usage = map[string]api.Usage{}
 	issuer, err := delegation.NewIssuer(delegation.IssuerConfig{
+		Charge:  s.charge,
+		Count:   s.count,
 		Address: ip + ":8300",
 		ACLs:    s,
 		API:     s,
@@ -173,6 +196,25 @@ func (c *cluster) sendRequest(node, credential, method, uri string) (auth authz.
 		auth, err = resolver.Resolve(r.Context(), credential)
 	})).ServeHTTP(httptest.NewRecorder(), r)
 	return auth, body, err
+}
+
+func TestEveryUseOfACredentialIsChargedToItsToken(t *testing.T) {
+	runWithCluster(t, func(t *testing.T, c *cluster) {
+		credential := c.issueCredential(root, "PUT", maintenance)
+		_, _, err := c.sendRequest("db", credential, "PUT", maintenance)
+		c.requireNoError(err)
+		c.withLock(func() { c.limited = root })
+		start := time.Now()
+		_, _, err = c.sendRequest("db", credential, "PUT", maintenance)
+		if took := time.Since(start); !failure.Is(err, failure.RateLimited) || took < httpapi.ExcessDelay {
+			t.Errorf("with a limit: got %v after %v, want a delayed rate limit error", err, took)
+		}
+		c.withLock(func() {
+			if got, want := c.usage[root], (api.Usage{Reads: 1, Rejections: 1}); got != want {
+				t.Errorf("counted %+v, want %+v", got, want)
+			}
+		})
+	})
 }
 
 func TestCredentialIsValidForOneRequestOnOneNode(t *testing.T) {

@@ -12,11 +12,13 @@ import (
 	"strings"
 	"time"
 
+	"github.com/ctl-sh/ctl/internal/api"
 	"github.com/ctl-sh/ctl/internal/api/client"
 	"github.com/ctl-sh/ctl/internal/cluster/rpc"
 	"github.com/ctl-sh/ctl/internal/httpapi"
 	"github.com/ctl-sh/ctl/internal/pki/tlsconf"
 	"github.com/ctl-sh/ctl/internal/state/acl/authz"
+	"github.com/ctl-sh/ctl/internal/util/backoff"
 	"github.com/ctl-sh/ctl/internal/util/failure"
 )
 
@@ -78,6 +80,9 @@ type IssuerConfig struct {
 	Members func() []string
 	// Caller is rpc.CallerOf.
 	Caller func(ctx context.Context) tlsconf.Peer
+	// Charge and Count are those of [httpapi.Config]. Only the issuer knows which token a request is for.
+	Charge func(token, node string) *httpapi.Excess
+	Count  func(api.UsageKey, api.Usage)
 }
 
 // Issuer issues and redeems the credentials of one server. It may be used concurrently.
@@ -146,6 +151,11 @@ func (i *Issuer) handleRedeemCredential(ctx context.Context, r *Redemption) (*Gr
 	if !ok {
 		return nil, errInvalid
 	}
+	if !r.Streaming { // a stream was charged when it was opened
+		if err := i.chargeToken(ctx, token, p.node); err != nil {
+			return nil, err
+		}
+	}
 	if !i.cfg.ACLs.Enabled() { // the resolver would allow everything, although the calling agent checks tokens
 		return nil, failure.New(failure.Unavailable, "cannot verify the credential: the server that issued it has not enabled ACLs yet")
 	}
@@ -177,6 +187,19 @@ func (i *Issuer) handleRedeemCredential(ctx context.Context, r *Redemption) (*Gr
 		}
 	}
 	return g, nil
+}
+
+// chargeToken counts a request to a node for token, and fails if the token is above its rate limit.
+func (i *Issuer) chargeToken(ctx context.Context, token, node string) error {
+	key := api.UsageKey{Token: token, Node: node, Address: api.AgentAddress, Route: http.MethodGet + " " + Path}
+	excess := i.cfg.Charge(token, "") // the agent has charged its node
+	if excess == nil {
+		i.cfg.Count(key, api.Usage{Reads: 1})
+		return nil
+	}
+	i.cfg.Count(key, api.Usage{Rejections: 1})
+	backoff.Sleep(ctx, httpapi.ExcessDelay)
+	return failure.New(failure.RateLimited, excess.Text)
 }
 
 // decryptAndVerifyCredential returns the request and the token of a credential, or false if it is not valid for the

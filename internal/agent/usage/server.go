@@ -253,7 +253,7 @@ func hideNames(auth authz.Authorizer, row *api.TopRow) {
 	shown := row.UsageKey
 	self, _ := auth.(authz.Subject)
 	ownToken := self != nil && self.Subject() == row.Token
-	if row.Token != api.UnknownToken && !ownToken && !auth.Allow(authz.ACL, "", authz.Read) {
+	if api.IsAccessorID(row.Token) && !ownToken && !auth.Allow(authz.ACL, "", authz.Read) {
 		shown.Token, row.Description = "", ""
 	}
 	if !auth.Allow(authz.Node, row.Node, authz.Read) {

@@ -128,7 +128,7 @@ func (r *Row) limitTargets() (targets []api.LimitTarget) {
 	return targets
 }
 
-func (r *Row) hasAccessorID() bool { return r.Token != "" && r.Token != api.UnknownToken }
+func (r *Row) hasAccessorID() bool { return api.IsAccessorID(r.Token) }
 
 // perSecond converts a count to a rate.
 func (r *Row) perSecond(count float64) float64 {
@@ -155,6 +155,8 @@ func (r *Row) tokenCell() ui.Cell {
 		return ui.Cell{Text: "(DNS)"}
 	case r.Token == api.UnknownToken:
 		return ui.Cell{Text: "(invalid token)"}
+	case r.Token == api.CredentialToken:
+		return ui.Cell{Text: "(credential)"}
 	case r.Token == api.AnonymousAccessorID:
 		return ui.Cell{Text: "(anonymous)"}
 	}

@@ -153,6 +153,8 @@ func (p *topPage) addDetails(env *page.Env, r *Row, d *page.Details) {
 		d.AddText(ui.Faint, "DNS queries have no token and cannot be rate limited.")
 	case r.Token == api.UnknownToken:
 		d.AddText(ui.Faint, "These requests use tokens that do not exist or have expired.")
+	case r.Token == api.CredentialToken:
+		d.AddText(ui.Faint, "These requests use single-request credentials. Each also counts for the token it stands for.")
 	case r.Token == api.AnonymousAccessorID:
 		d.AddText(ui.Faint, "These requests have no token, so they use the anonymous token.")
 	case r.Address == api.AgentAddress:
