@@ -21,6 +21,7 @@ import (
 
 	"github.com/ctl-sh/ctl/internal/agent"
 	"github.com/ctl-sh/ctl/internal/cli"
+	"github.com/ctl-sh/ctl/internal/cli/cmd/agent/earlysignal"
 	"github.com/ctl-sh/ctl/internal/config"
 	"github.com/ctl-sh/ctl/internal/config/cmdline"
 	"github.com/ctl-sh/ctl/internal/util/hclfile"
@@ -96,8 +97,8 @@ func (o *options) runAgent(ctx context.Context) (err error) {
 		logs.Logger().Warn(w.String())
 	}
 	// Catch signals before starting the agent, so that one that arrives during startup also shuts it down cleanly.
-	signals := make(chan os.Signal, 4)
-	signal.Notify(signals, append([]os.Signal{syscall.SIGINT, syscall.SIGTERM, syscall.SIGHUP}, restartSignals...)...)
+	signals := earlysignal.Caught
+	signal.Notify(signals, append([]os.Signal{syscall.SIGINT, syscall.SIGTERM, syscall.SIGHUP}, earlysignal.Restart...)...)
 	defer signal.Stop(signals)
 	signal.Ignore(syscall.SIGPIPE)
 	var join []string
@@ -176,7 +177,7 @@ func (o *options) superviseAgent(ctx context.Context, a *agent.Agent, rt *config
 // manager's signal, or if the agent may be too old to know the first.
 func shutdownOnSignal(a *agent.Agent, rt *config.Runtime, logs *logging.Logs, sig os.Signal, signals <-chan os.Signal, exited <-chan error) error {
 	log := logs.Logger()
-	restarting := slices.Contains(restartSignals, sig)
+	restarting := slices.Contains(earlysignal.Restart, sig)
 	leave := rt.LeaveOnTerminate && !restarting
 	if sig == os.Interrupt {
 		leave = !rt.SkipLeaveOnInterrupt
@@ -210,7 +211,7 @@ func shutdownOnSignal(a *agent.Agent, rt *config.Runtime, logs *logging.Logs, si
 			}
 			return err
 		case sig := <-signals:
-			if sig == syscall.SIGHUP || slices.Contains(restartSignals, sig) || restarting && sig == syscall.SIGTERM {
+			if sig == syscall.SIGHUP || slices.Contains(earlysignal.Restart, sig) || restarting && sig == syscall.SIGTERM {
 				continue
 			}
 			log.Warn("caught second signal, exiting immediately", "signal", sig)

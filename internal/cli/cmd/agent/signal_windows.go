@@ -1,6 +1,0 @@
-package agent
-
-import "os"
-
-// restartSignals is empty, because Windows has no user-defined signals.
-var restartSignals []os.Signal
