@@ -26,6 +26,9 @@ const (
 	ServiceMaintenanceCheckPrefix = "_service_maintenance:"
 	// CheckTypeMaintenance is the Type of both maintenance checks.
 	CheckTypeMaintenance = "maintenance"
+	// RollMaintenanceReason marks a maintenance mode that `ctl roll` may end. It is the only reason that an agent
+	// replaces when maintenance mode is enabled again.
+	RollMaintenanceReason = "drained by ctl roll"
 )
 
 // IsMaintenanceCheck reports whether id identifies the maintenance check of a node or an instance. The notes of such a

@@ -399,6 +399,22 @@ func TestMaintenance(t *testing.T) {
 	}
 }
 
+// TestOperatorTakesOverFromRoll enables maintenance mode twice.
+func TestOperatorTakesOverFromRoll(t *testing.T) {
+	for _, reasons := range [][3]string{ // first, second, result
+		{api.RollMaintenanceReason, "disk", "disk"},
+		{"disk", api.RollMaintenanceReason, "disk"},
+		{"disk", "memory", "disk"},
+	} {
+		s := newState(t, "")
+		must(t, s.SetNodeMaintenance(true, reasons[0], nil))
+		must(t, s.SetNodeMaintenance(true, reasons[1], nil))
+		if got := s.Check(api.NodeMaintenanceCheckID).Notes; got != reasons[2] {
+			t.Errorf("reason after %q = %q, want %q", reasons[:2], got, reasons[2])
+		}
+	}
+}
+
 // FuzzService decodes definitions. None may panic, and a valid one can be registered, stored and
 // decoded again.
 func FuzzService(f *testing.F) {

@@ -325,7 +325,7 @@ const (
 )
 
 // SetNodeMaintenance enables or disables maintenance mode for the node. If it is already in that state, nothing
-// changes. onApplied is as in RegisterService.
+// changes, except that reason replaces [api.RollMaintenanceReason]. onApplied is as in RegisterService.
 func (s *State) SetNodeMaintenance(on bool, reason string, onApplied func()) error {
 	if reason == "" {
 		reason = defaultNodeReason
@@ -369,7 +369,8 @@ func (s *State) setMaintenance(d *checks.Definition, on bool, onApplied func()) 
 		s.registry.mu.Lock()
 		c, err := s.authorizeAndBuildMaintenanceCheck(d)
 		s.registry.mu.Unlock()
-		if err != nil || s.Check(d.ID) != nil {
+		old := s.Check(d.ID)
+		if err != nil || old != nil && (old.Notes != api.RollMaintenanceReason || old.Notes == d.Notes) {
 			return 0, err
 		}
 		return s.journalAndPutCheck(d.ID, c)
