@@ -119,15 +119,26 @@ func (c *Conn) AgentForNode(ctx context.Context, queried *Agent, node *api.Node,
 	if err == nil {
 		found, err = fetchAndVerifyNodeAgent(ctx, e, node)
 	}
-	if err != nil {
-		return nil, fmt.Errorf("%s, or run this command on node %s (%w)", reason, node.Node, err)
+	if err != nil && !IsRejection(err) {
+		return nil, fmt.Errorf("%w (it was contacted directly because %s, or run this command on node %s)", err, reason, node.Node)
 	}
-	return found, nil
+	return found, err
+}
+
+var errRejected = errors.New("rejected the request")
+
+// IsRejection reports whether err, from [Conn.AgentForNode] or from a request, is a denial or a rate limit.
+func IsRejection(err error) bool {
+	status := client.StatusCode(err)
+	return errors.Is(err, errRejected) || status == http.StatusForbidden || status == http.StatusTooManyRequests
 }
 
 // fetchAndVerifyNodeAgent returns the agent at e, or an error if it is not node's agent.
 func fetchAndVerifyNodeAgent(ctx context.Context, e Endpoint, node *api.Node) (*Agent, error) {
 	found, err := fetchAgentInfo(ctx, e)
+	if IsRejection(err) {
+		return nil, fmt.Errorf("the agent on node %s %w: %v", node.Node, errRejected, err) //nolint:errorlint // see AgentForNode
+	}
 	if err != nil {
 		return nil, fmt.Errorf("the agent on node %s is unreachable at %s: %v", node.Node, e.Address, err) //nolint:errorlint // see AgentForNode
 	}

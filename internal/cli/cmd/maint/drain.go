@@ -131,10 +131,13 @@ func (d *drainOptions) runDrain(ctx context.Context, name string) error {
 	if err := d.setNodeMaintenanceAndWait(ctx, client, nodeAgent, name); err != nil {
 		return err
 	}
-	if before != nil { // the agent keeps the first reason
-		if err := d.change.Printf("Node %s was already in maintenance mode. Keeping the original reason: %s", name, health.ShortCheckReason(before.CheckID, before.Output, before.Notes)); err != nil {
-			return err
-		}
+	if d.takesOver(before) {
+		err = d.change.Printf("Node %s was drained by `ctl roll`. The roll will now leave it in maintenance mode.", name)
+	} else if before != nil { // the agent keeps the first reason
+		err = d.change.Printf("Node %s was already in maintenance mode. Keeping the original reason: %s", name, health.ShortCheckReason(before.CheckID, before.Output, before.Notes))
+	}
+	if err != nil {
+		return err
 	}
 	// Another node may have been drained since the prompt.
 	if lost, err = d.servicesWithoutOtherInstances(ctx, client, name, found); err != nil {
@@ -160,6 +163,11 @@ func (d *drainOptions) runDrain(ctx context.Context, name string) error {
 			"agent %s still returns the node's instance of %s.", name, d.timeout, queried.Node, remaining)
 	}
 	return d.change.Record(name, "Node %s is in maintenance mode. The catalog and DNS no longer return its instances.", name)
+}
+
+// takesOver reports whether this command should replace check, which may be nil, because a roll has created it.
+func (d *drainOptions) takesOver(check *consulapi.HealthCheck) bool {
+	return !d.undo && check != nil && check.Notes == api.RollMaintenanceReason && check.Notes != d.reason
 }
 
 // endMaintenanceViaCatalog disables maintenance mode for a node without a running agent, or for a service on it, by
@@ -270,6 +278,10 @@ func (d *drainOptions) setNodeMaintenanceAndWait(ctx context.Context, client *co
 		check, err := d.fetchMaintenanceCheck(ctx, client, nodeName)
 		if err != nil {
 			return cli.Failf("Maintenance mode was changed on node %s, but the catalog could not be read: %w", nodeName, err)
+		}
+		if d.takesOver(check) { // the agent updates the catalog before it responds
+			return cli.FailKindf(failure.Conflict, "Node %s is still drained by `ctl roll`, which will return it to "+
+				"service. Its agent may be too old to change the reason. Drain the node again after its turn in the roll.", nodeName)
 		}
 		if (check == nil) == d.undo {
 			return nil

@@ -6,6 +6,7 @@ import (
 	"io"
 	"maps"
 	"net"
+	"regexp"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -28,6 +29,7 @@ const (
 	web2 = `{"Node":{"Node":"n2"},"Service":{"ID":"web","Service":"web","Port":80},"Checks":[]}`
 	// maintenanceChecks are the checks of a node in maintenance.
 	maintenanceChecks = `[{"CheckID":"_node_maintenance","Status":"critical","Notes":"new disk"}]`
+	rollChecks        = `[{"CheckID":"_node_maintenance","Status":"critical","Notes":"drained by ctl roll"}]`
 	criticalWeb2      = `{"Node":{"Node":"n2"},"Service":{"ID":"web","Service":"web","Port":80},"Checks":[{"CheckID":"c","Status":"critical"}]}`
 )
 
@@ -84,6 +86,15 @@ func TestDrain(t *testing.T) {
 			Out: "Node n1 was already in maintenance mode. Keeping the original reason: new disk\nNode n1 is in maintenance mode, and the catalog no longer returns its instances." + noDNS,
 		},
 		{
+			Name: "drained by a roll", Args: "drain --yes n1", Responses: with(nodeResponses(0, web2), stateURL, clitest.Response{Body: rollChecks}),
+			Out: "Node n1 was drained by `ctl roll`. The roll will now leave it in maintenance mode.\nNode n1 is in maintenance mode, and the catalog no longer returns its instances." + noDNS,
+		},
+		{
+			Name: "drained by a roll, on an old agent", Args: "drain --yes -timeout=1ms n1", Code: 14,
+			Responses: with(with(nodeResponses(0, web2), stateURL, clitest.Response{Body: rollChecks}), onURL, clitest.Response{}),
+			Err:       "Node n1 is still drained by `ctl roll`, which will return it to service.",
+		},
+		{
 			Name: "the other instance was drained after the question", Args: "drain --yes n1",
 			Responses: with(nodeResponses(0, web1+","+web2), onURL, clitest.Response{Then: map[string]clitest.Response{stateURL: {Body: maintenanceChecks}, webURL: {Body: "[" + web1 + "," + criticalWeb2 + "]"}}}),
 			Out:       "These services now have no healthy instance: web.\nNode n1 is in maintenance mode, and the catalog no longer returns its instances." + noDNS,
@@ -127,15 +138,6 @@ func TestDrain(t *testing.T) {
 		{
 			Name: "another node with remote_operations", Args: "drain --yes -reason=disk n1", Responses: through,
 			Out: "These services now have no healthy instance: web.\nNode n1 is in maintenance mode, and the catalog no longer returns its instances. DNS could not be checked: DNS is disabled on agent n9\n",
-		},
-		{
-			Name: "another node without it", Args: "drain --yes n1", Responses: onOther(`"RemoteActs":true`, `[{"Name":"n1"},{"Name":"n9","Tags":{"remote_acts":"1"}}]`), Code: 10,
-			Err: "Cannot change maintenance mode: remote operations are disabled on node n1; " +
-				`set "remote_operations": true in its agent configuration and restart the agent, or run this command on node n1 (the agent at http://127.0.0.1:`,
-		},
-		{
-			Name: "another node through an agent of an older version", Args: "drain --yes n1", Responses: onOther("", reachable), Code: 10,
-			Err: "Cannot change maintenance mode: agent n9 runs a version that cannot forward requests to other nodes; connect to a newer agent",
 		},
 		{
 			Name: "a wrong address", Args: "drain --yes -addr=127.0.0.1:1 n1", Responses: through, Code: 10,
@@ -226,5 +228,33 @@ func TestDrainPromptsOnATerminal(t *testing.T) {
 				t.Errorf("maintenance set: %v, exit code %d, want set: %v", changed, r.Code, c.changed)
 			}
 		})
+	}
+}
+
+// TestDrainNamesTheCauseFirst drains a node whose agent must be contacted directly.
+func TestDrainNamesTheCauseFirst(t *testing.T) {
+	const unreachable = `is unreachable at .*boom.* \(it was contacted directly because `
+	for _, test := range []struct {
+		config string // of the queried agent
+		status int    // from the node's agent
+		want   string
+	}{
+		{"", 500, unreachable + "agent n9 runs a version that cannot forward"},
+		{`"RemoteActs":true`, 500, unreachable + `remote operations are disabled on node n1; set "remote_operations"`},
+		{`"RemoteActs":true`, 429, `rejected the request: .*429 \(boom\)\.`},
+	} {
+		agent := clitest.NewAgent(t, map[string]clitest.Response{
+			nodeURL:                 {Body: node},
+			"GET /v1/agent/members": {Body: `[{"Name":"n1"}]`},
+			selfURL: {
+				Body: `{"Config":{"NodeName":"n9","Datacenter":"dc1"},"DebugConfig":{` + test.config + `}}`,
+				Then: map[string]clitest.Response{selfURL: {Status: test.status, Body: "boom"}},
+			},
+		})
+		got := clitest.Do(t, maint.NewDrainCommand, clitest.Run{Args: []string{"drain", "--yes", "n1"}, Agent: agent})
+		want := regexp.MustCompile("^Cannot change maintenance mode: the agent on node n1 " + test.want)
+		if got.Code != 10 || !want.MatchString(got.Err) {
+			t.Errorf("exit code %d and error %q, want 10 and %v", got.Code, got.Err, want)
+		}
 	}
 }

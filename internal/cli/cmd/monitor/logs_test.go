@@ -77,7 +77,7 @@ func TestLogs(t *testing.T) {
 			Name: "a refused request is not repeated", Args: "logs -log-level=loud n1", Responses: n1, Code: 1,
 			Err: "n1: cannot stream logs: Unexpected response code: 400 (Unknown log level: loud)\n",
 		},
-		{Name: "an agent that cannot be reached", Args: "logs other", Responses: n1, Code: 1, Err: "other: cannot stream logs: agent n1 runs a version that cannot forward requests to other nodes; connect to a newer agent, or run this command on node other (the agent on node other is unreachable at http://127.0.0.2:"},
+		{Name: "an agent that cannot be reached", Args: "logs other", Responses: n1, Code: 1, Err: "other: cannot stream logs: the agent on node other is unreachable at http://127.0.0.2:"},
 		{Name: "no such node", Args: "logs n1 x", Responses: n1, Code: 13, Err: "Node \"x\" not found. Run `ctl members` to list all nodes.\n"},
 		{Name: "no name", Args: "logs", Code: 1, Err: "at least one node name is required; run `ctl members` to list the nodes\n"},
 	})
