@@ -96,6 +96,7 @@ func gossipIdentity(rt *config.Runtime, nodeID string, server identity.Identity)
 		Server:           rt.Server,
 		ReconnectTimeout: rt.AdvertiseReconnectTimeout,
 		RemoteOperations: rt.RemoteOperations,
+		Started:          time.Now(),
 	}
 	if !rt.Server {
 		return ident

@@ -28,3 +28,7 @@ const (
 	RejectedCopiedData   = "copied-data-dir" // an alive member with another name has this agent's node ID
 	RejectedNameReserved = "name-kept"       // the previous agent with this name failed recently and may return
 )
+
+// TagStarted is the gossip tag with the time at which a member's agent started, in Unix milliseconds. Older agents do
+// not publish it.
+const TagStarted = "started"

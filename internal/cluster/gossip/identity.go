@@ -63,7 +63,7 @@ type Identity struct {
 	// Segment is the network segment; empty is the default one.
 	Segment string
 	// Server is whether the agent is a server. Only servers publish the fields below, except ReconnectTimeout,
-	// ClusterID and RemoteOperations.
+	// ClusterID, RemoteOperations and Started.
 	Server bool
 	// RPCPort is the port of RPC and Raft.
 	RPCPort int
@@ -89,6 +89,8 @@ type Identity struct {
 	ClusterID string
 	// RemoteOperations is whether the agent accepts remote operations from other agents.
 	RemoteOperations bool
+	// Started is when the agent started, published in the LAN pool; zero is unknown.
+	Started time.Time
 }
 
 // gossipTags returns the agent's tags for a pool of the given kind.
@@ -111,6 +113,9 @@ func (id Identity) gossipTags(kind PoolKind) map[string]string {
 	}
 	if id.RemoteOperations && kind == LAN {
 		t[tagRemoteOperations] = enabled
+	}
+	if !id.Started.IsZero() && kind == LAN {
+		t[api.TagStarted] = strconv.FormatInt(id.Started.UnixMilli(), 10)
 	}
 	if id.Server {
 		maps.Copy(t, id.serverTags(kind))
