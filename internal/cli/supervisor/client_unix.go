@@ -88,7 +88,9 @@ func Start(p Command, d Deadline) (*Supervisor, error) {
 	defer unix.Close(fds[1])
 	unix.CloseOnExec(fds[0])
 	socket := os.NewFile(uintptr(fds[0]), "supervisor")
-	options := []string{strconv.Itoa(fds[1]), strconv.FormatBool(p.Terminal), strconv.FormatBool(p.KeepDaemons)}
+	options := []string{
+		strconv.Itoa(fds[1]), strconv.FormatBool(p.Terminal), strconv.FormatBool(p.KeepDaemons), p.MarkerFile,
+	}
 	cmd := &exec.Cmd{
 		Path:        self,
 		Args:        slices.Concat([]string{os.Args[0], Arg}, options, p.Args),

@@ -19,7 +19,7 @@ import (
 // Main runs the supervisor process that [Start] has started, and returns its exit code. args are the arguments after
 // [Arg].
 func Main(args []string) int {
-	if len(args) < 4 {
+	if len(args) < 5 {
 		return 1
 	}
 	fd, err := strconv.Atoi(args[0])
@@ -33,12 +33,15 @@ func Main(args []string) int {
 	// signal.Ignore.
 	NotifySignals(make(chan os.Signal, 1))
 	result := superviseChild(Command{
-		Args:        args[3:],
+		Args:        args[4:],
 		Terminal:    args[1] == "true",
 		KeepDaemons: args[2] == "true",
 	}, readInstructions(socket), func(pid int) {
 		_ = reports.Encode(statusReport{PID: pid}) // fails if the caller has exited, which closes the instruction channel
 	})
+	if marker := args[3]; marker != "" {
+		_ = os.Remove(marker) // a file that remains only delays its reader
+	}
 	r := statusReport{Done: true, Expired: result.Expired}
 	if result.Err != nil {
 		r.Err = result.Err.Error()

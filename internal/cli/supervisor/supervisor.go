@@ -50,6 +50,9 @@ type Command struct {
 	// KeepDaemons leaves the descendants running if the child exits before it is terminated. Stdin, Stdout and Stderr
 	// should then be files, because the result waits until all processes have closed a pipe.
 	KeepDaemons bool
+	// MarkerFile, if set, is removed by the supervisor process when it has a result, even if the caller was killed. If
+	// the file remains, descendants of the child may still be running.
+	MarkerFile string
 }
 
 // Deadline contains the times at which the child and its descendants get SIGTERM and SIGKILL. Both must have a
