@@ -3,13 +3,11 @@ package roll
 import (
 	"context"
 	"fmt"
-	"io"
 	"net/http"
 	"net/url"
 	"slices"
 	"strconv"
 	"strings"
-	"time"
 
 	"github.com/ctl-sh/ctl/internal/api"
 	"github.com/ctl-sh/ctl/internal/api/client"
@@ -33,9 +31,8 @@ type cluster interface {
 	listHealthyInstances(ctx context.Context, service string) ([]string, error)
 
 	setMaintenance(ctx context.Context, n node, enable bool) error
-	// connect opens a connection to a node's agent. It stays open until ctx is done or the agent stops; then the
-	// channel is closed.
-	connect(ctx context.Context, n node) (closed <-chan struct{}, err error)
+	// probe fails unless a node's agent serves a request that requires agent:read.
+	probe(ctx context.Context, n node) error
 	transferLeadership(ctx context.Context, serverID string) error
 
 	// getKey returns a key's value and modify index, which is 0 if the key does not exist.
@@ -52,10 +49,22 @@ type node struct {
 
 // membership is the state of all agents.
 type membership struct {
-	// nodes holds the gossip members that have not left, and alive those of them that are up, by name.
-	nodes   map[string]node
+	// nodes holds the gossip members that have not left, by name.
+	nodes map[string]node
+	// alive and started have an entry for every member. started is "" if the agent is too old to publish it.
 	alive   map[string]bool
+	started map[string]string
 	servers *clusterhealth.Servers
+	// instances and probes cache the results of listHealthyInstances and probe.
+	instances map[string][]string
+	probes    map[string]error
+}
+
+func newMembership() *membership {
+	return &membership{
+		nodes: map[string]node{}, alive: map[string]bool{}, started: map[string]string{},
+		instances: map[string][]string{}, probes: map[string]error{},
+	}
 }
 
 // raftServer returns a node's entry in the Raft configuration, or nil.
@@ -144,12 +153,12 @@ func (c *httpCluster) readMembership(ctx context.Context) (*membership, error) {
 	if err != nil {
 		return nil, err
 	}
-	m := &membership{nodes: map[string]node{}, alive: map[string]bool{}}
+	m := newMembership()
 	for _, member := range members {
 		if member.Status != statusLeft {
 			m.nodes[member.Name] = node{member.Name, member.Addr, member.Tags["role"] == api.RoleServer}
-			m.alive[member.Name] = member.Status == statusAlive
 		}
+		m.alive[member.Name], m.started[member.Name] = member.Status == statusAlive, member.Tags[api.TagStarted]
 	}
 	m.servers, err = clusterhealth.ReadServers(ctx, c.api, members, resp.IsFiltered(), true)
 	return m, err
@@ -208,44 +217,19 @@ func (c *httpCluster) setMaintenance(ctx context.Context, n node, enable bool) e
 	if err != nil {
 		return err
 	}
-	return agent.SetMaintenance(ctx, "", enable, maintenanceReason)
+	return agent.SetMaintenance(ctx, "", enable, api.RollMaintenanceReason)
 }
 
-// maxLineAttempts is how often connect tries to make an agent log a line.
-const maxLineAttempts = 8
-
-// connect uses the log stream: agents of all versions have it, and none reports when it started.
-func (c *httpCluster) connect(ctx context.Context, n node) (<-chan struct{}, error) {
+func (c *httpCluster) probe(ctx context.Context, n node) error {
 	agent, err := c.findAgent(ctx, n)
+	if err != nil || !agent.IsForwarded() { // findAgent has read its settings
+		return err
+	}
+	resp, err := agent.Monitor(ctx, "error", false) // the only read that agents forward
 	if err != nil {
-		return nil, err
+		return err
 	}
-	resp, err := agent.Monitor(ctx, "info", false)
-	if err != nil {
-		return nil, err
-	}
-	started, closed := make(chan struct{}), make(chan struct{})
-	go func() {
-		defer close(closed)
-		defer resp.Body.Close()
-		_, _ = io.CopyN(io.Discard, resp.Body, 1) // only the start and the end matter
-		close(started)
-		_, _ = io.Copy(io.Discard, resp.Body)
-	}()
-	// Until a stream has carried a line, a relaying agent reopens it silently, which would hide a quick restart. The
-	// target logs every relayed request, so a second stream produces a line.
-	for attempt := 0; agent.IsForwarded() && !isClosed(started) && attempt < maxLineAttempts; attempt++ {
-		second, err := agent.Monitor(ctx, "error", false)
-		if err != nil {
-			return nil, err
-		}
-		select {
-		case <-started:
-		case <-time.After(pollInterval):
-		}
-		second.Body.Close()
-	}
-	return closed, nil
+	return resp.Body.Close()
 }
 
 func (c *httpCluster) transferLeadership(ctx context.Context, serverID string) error {

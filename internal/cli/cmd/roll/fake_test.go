@@ -5,13 +5,16 @@ import (
 	"context"
 	"errors"
 	"maps"
+	"net/http"
 	"slices"
+	"strconv"
 	"strings"
 	"sync"
 	"testing"
 	"time"
 
 	"github.com/ctl-sh/ctl/internal/api"
+	"github.com/ctl-sh/ctl/internal/api/client"
 	"github.com/ctl-sh/ctl/internal/api/clusterhealth"
 	"github.com/ctl-sh/ctl/internal/api/health"
 	"github.com/ctl-sh/ctl/internal/util/backoff"
@@ -27,7 +30,11 @@ type fakeNode struct {
 	caughtUpAt time.Time
 	failed     bool      // gossip has noticed
 	brokenAt   time.Time // from when its check is critical, if not zero
-	stopped    chan struct{}
+	starts     int       // how often the agent was restarted
+	old        bool      // the agent does not publish its start time
+	probes     int
+	forbidden  bool // the token lacks agent:read
+	external   bool // the node has no agent
 	commands   int
 	unhealthy  bool // from the start
 }
@@ -55,7 +62,7 @@ func newFakeCluster(t *testing.T, names string) *fakeCluster {
 		nodes: map[string]*fakeNode{}, leader: "s1", values: map[string][]byte{}, indexes: map[string]uint64{},
 	}
 	for name := range strings.FieldsSeq(names) {
-		c.nodes[name] = &fakeNode{stopped: make(chan struct{})}
+		c.nodes[name] = &fakeNode{}
 	}
 	return c
 }
@@ -75,8 +82,8 @@ func (n *fakeNode) isBroken() bool {
 func (c *fakeCluster) restart(name string) {
 	c.edit(func() {
 		n := c.nodes[name]
-		close(n.stopped)
-		n.stopped, n.failed = make(chan struct{}), false
+		n.starts++
+		n.failed, n.old = false, false
 		n.upAt, n.caughtUpAt = time.Now().Add(c.bootTime), time.Now().Add(c.catchUpTime)
 	})
 }
@@ -99,7 +106,7 @@ func (c *fakeCluster) beginCommand(name string, o *options) {
 		}
 	}
 	n := c.nodes[name]
-	wasServing := name[0] == 'c' && n.reason == maintenanceReason && !n.unhealthy
+	wasServing := name[0] == 'c' && n.reason == api.RollMaintenanceReason && !n.unhealthy
 	for violation, found := range map[string]bool{
 		"another command was running":    c.running,
 		"it was not drained":             n.reason == "",
@@ -180,12 +187,19 @@ func (r *fakeRun) checkPermissions(ctx context.Context, required []permission) e
 }
 
 func (r *fakeRun) readMembership(ctx context.Context) (*membership, error) {
-	m := &membership{nodes: map[string]node{}, alive: map[string]bool{}, servers: &clusterhealth.Servers{}}
+	m := newMembership()
+	m.servers = &clusterhealth.Servers{}
 	return m, r.do(ctx, func() error {
 		var members []health.Member
 		for _, name := range slices.Sorted(maps.Keys(r.nodes)) {
 			n := r.nodes[name]
+			if n.external {
+				continue
+			}
 			m.nodes[name], m.alive[name] = node{name, "192.0.2.1", name[0] != 'c'}, !n.failed
+			if m.started[name] = strconv.Itoa(n.starts); n.old {
+				m.started[name] = ""
+			}
 			if name[0] == 'c' {
 				continue
 			}
@@ -247,8 +261,8 @@ func (r *fakeRun) readNode(ctx context.Context, name string) (*nodeHealth, error
 
 func (r *fakeRun) listHealthyInstances(ctx context.Context, _ string) (names []string, err error) {
 	err = r.do(ctx, func() error {
-		for name, n := range r.nodes {
-			if name[0] == 'c' && !n.failed && n.reason == "" && !n.isBroken() {
+		for _, name := range slices.Sorted(maps.Keys(r.nodes)) {
+			if n := r.nodes[name]; name[0] == 'c' && !n.failed && n.reason == "" && !n.isBroken() {
 				names = append(names, name)
 			}
 		}
@@ -265,7 +279,7 @@ func (r *fakeRun) setMaintenance(ctx context.Context, target node, enable bool) 
 		case !n.isUp():
 			return errRefused
 		case enable:
-			n.reason = cmp.Or(n.reason, maintenanceReason)
+			n.reason = cmp.Or(n.reason, api.RollMaintenanceReason)
 		default:
 			n.reason = ""
 		}
@@ -273,18 +287,17 @@ func (r *fakeRun) setMaintenance(ctx context.Context, target node, enable bool) 
 	})
 }
 
-func (r *fakeRun) connect(ctx context.Context, target node) (closed <-chan struct{}, err error) {
-	err = r.do(ctx, func() error {
-		if !r.nodes[target.Name].isUp() {
+func (r *fakeRun) probe(ctx context.Context, target node) error {
+	return r.do(ctx, func() error {
+		n := r.nodes[target.Name]
+		switch n.probes++; {
+		case !n.isUp():
 			return errRefused
+		case n.forbidden:
+			return &client.StatusError{Status: http.StatusForbidden}
 		}
-		closed = r.nodes[target.Name].stopped
 		return nil
 	})
-	if err != nil {
-		return nil, err
-	}
-	return closed, nil
 }
 
 func (r *fakeRun) transferLeadership(ctx context.Context, id string) error {

@@ -13,18 +13,18 @@ import (
 	"github.com/ctl-sh/ctl/internal/api"
 	"github.com/ctl-sh/ctl/internal/api/health"
 	"github.com/ctl-sh/ctl/internal/cli"
+	"github.com/ctl-sh/ctl/internal/cli/agentconn"
 	"github.com/ctl-sh/ctl/internal/util/failure"
 )
 
 const (
-	// maintenanceReason marks the maintenance mode that a roll may end. An agent keeps the first reason, so an
-	// operator's is never replaced.
-	maintenanceReason = "drained by ctl roll"
 	// maxLag is the number of log entries by which a server that has caught up may trail the leader. It is autopilot's
 	// default.
 	maxLag = 250
 	// maxCheckInterval is the longest interval of a check whose next result is waited for.
 	maxCheckInterval = time.Minute
+	// probeTimeout leaves time for other agents within requestTimeout if one hangs.
+	probeTimeout = 4 * time.Second
 )
 
 // nodeHealth is a node's entry in the catalog. It is empty if the node is not registered.
@@ -44,7 +44,7 @@ func (h *nodeHealth) check(id string) *api.Check {
 func (h *nodeHealth) isDrained() bool { return h.check(api.NodeMaintenanceCheckID) != nil }
 
 func (h *nodeHealth) isDrainedByRoll() bool {
-	return h.isDrained() && h.check(api.NodeMaintenanceCheckID).Notes == maintenanceReason
+	return h.isDrained() && h.check(api.NodeMaintenanceCheckID).Notes == api.RollMaintenanceReason
 }
 
 // relevantChecks returns the checks that show whether the node has recovered. That excludes those that follow a
@@ -173,24 +173,33 @@ func (r *roller) checkFailureTolerance(m *membership, name string) error {
 }
 
 // checkMinHealthy fails unless every service that is healthy on the named node has enough healthy instances elsewhere.
-// instances caches the results of listHealthyInstances.
-func (r *roller) checkMinHealthy(ctx context.Context, name string, b baseline, instances map[string][]string) error {
+func (r *roller) checkMinHealthy(ctx context.Context, m *membership, name string, b baseline) error {
 	if r.minHealthy == 0 || slices.Contains(slices.Collect(maps.Values(b.NodeChecks)), api.Critical) {
 		return nil // a critical node check has already taken the instances out of service
 	}
 	var short []string
 	for _, service := range slices.Sorted(maps.Keys(b.Healthy)) {
-		if _, ok := instances[service]; !ok {
+		if _, ok := m.instances[service]; !ok {
 			nodes, err := r.cluster.listHealthyInstances(ctx, service)
 			if err != nil {
 				return err
 			}
-			instances[service] = nodes
+			m.instances[service] = nodes
 		}
-		others := slices.DeleteFunc(slices.Clone(instances[service]), func(n string) bool { return n == name })
-		if len(others) < r.minHealthy {
-			count := cli.Pluralize(len(others), "healthy instance", "healthy instances")
-			short = append(short, fmt.Sprintf("%q with %s", service, count))
+		count, note := 0, ""
+		for _, other := range m.instances[service] {
+			if other == name || count == r.minHealthy {
+				continue
+			}
+			if err := r.checkRunning(ctx, m, other); err != nil {
+				note = fmt.Sprintf(" (not counting node %s: %v)", other, err)
+			} else {
+				count++
+			}
+		}
+		if count < r.minHealthy {
+			instances := cli.Pluralize(count, "healthy instance", "healthy instances")
+			short = append(short, fmt.Sprintf("%q with %s%s", service, instances, note))
 		}
 	}
 	if len(short) > 0 {
@@ -200,12 +209,33 @@ func (r *roller) checkMinHealthy(ctx context.Context, name string, b baseline, i
 	return nil
 }
 
+var errNotRunning = errors.New("the agent is not running")
+
+// checkRunning fails if the named node has an agent that does not respond. The catalog shows the instances of a dead
+// agent as healthy until gossip notices. A rejection is a response, so the token requires no permission on the node.
+func (r *roller) checkRunning(ctx context.Context, m *membership, name string) error {
+	switch alive, hasAgent := m.alive[name]; {
+	case !hasAgent:
+		return nil
+	case !alive:
+		return errNotRunning
+	}
+	err, cached := m.probes[name]
+	if !cached {
+		ctx, cancel := context.WithTimeout(ctx, probeTimeout)
+		defer cancel()
+		if err = r.cluster.probe(ctx, m.nodes[name]); agentconn.IsRejection(err) {
+			err = nil
+		}
+		m.probes[name] = err
+	}
+	return err
+}
+
 // checkRemovable fails unless the cluster can do without the named node.
-func (r *roller) checkRemovable(
-	ctx context.Context, m *membership, name string, h *nodeHealth, instances map[string][]string,
-) error {
+func (r *roller) checkRemovable(ctx context.Context, m *membership, name string, h *nodeHealth) error {
 	if err := r.checkFailureTolerance(m, name); err != nil || h.isDrained() {
 		return err
 	}
-	return r.checkMinHealthy(ctx, name, h.baseline(), instances)
+	return r.checkMinHealthy(ctx, m, name, h.baseline())
 }

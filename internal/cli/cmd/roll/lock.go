@@ -27,7 +27,7 @@ const (
 	heartbeatKey      = "ctl/roll/heartbeat"
 	heartbeatInterval = 2 * time.Second
 	silenceLimit      = 15 * time.Second
-	// killTime is how long a supervisor is given to kill its command after the run has exited.
+	// killTime is how long a supervisor usually needs to kill its command after the run has exited.
 	killTime = time.Second
 	// clockMargin allows for the time that a command takes to exit, and for clock skew between operators' hosts.
 	clockMargin = 30 * time.Second
@@ -75,8 +75,10 @@ type turn struct {
 	Drained bool
 	// CommandStarted and CommandDone mean that the command may have run, and that it need not run again.
 	CommandStarted, CommandDone bool
-	// Restarted means that the agent was seen to stop, and TimedOut that the node did not recover in time.
-	Restarted, TimedOut bool
+	// AgentStarted is the agent's start time before the command. Only a different value proves a restart.
+	AgentStarted string
+	// TimedOut means that the node did not recover in time.
+	TimedOut bool
 }
 
 // owner identifies a run.
@@ -88,6 +90,10 @@ type owner struct {
 }
 
 func (o *owner) String() string { return fmt.Sprintf("process %d on %s", o.PID, o.Host) }
+
+// commandMarker returns the path of a file that exists from before the command starts until it has exited. If the run
+// is killed, the supervisor removes the file.
+func (o *owner) commandMarker() string { return filepath.Join(o.Dir, "command") }
 
 // newOwner returns the identity of this run, and the lock on its directory.
 func newOwner() (*owner, *dirlock.Lock, error) {
@@ -122,6 +128,7 @@ func (o *owner) probeProcess() (local, running bool) {
 func (o *owner) removeDir() {
 	if local, running := o.probeProcess(); local && !running {
 		os.Remove(filepath.Join(o.Dir, dirlock.FileName))
+		os.Remove(o.commandMarker())
 		os.Remove(o.Dir)
 	}
 }
@@ -178,17 +185,22 @@ func (r *roller) awaitLock(ctx context.Context) error {
 		}
 		local, running := previous.probeProcess()
 		silence, safeAt := time.Since(silentSince), s.CommandDeadline.Add(clockMargin)
+		_, err = os.Lstat(previous.commandMarker())
+		commandExited, limit := local && errors.Is(err, os.ErrNotExist), silenceLimit
+		if local {
+			limit = killTime
+		}
 		var text string
 		switch {
 		case running, *s.Owner != *previous, !local && beat != firstBeat:
 			r.state = nil // its drained node is not this run's to report
 			return cli.FailKindf(failure.Conflict, "Another roll is running (%v, %s). Wait for it to finish, or "+
 				"interrupt it.", s.Owner, s.formatProgress())
-		case local && silence >= killTime, silence >= silenceLimit && (r.force || time.Now().After(safeAt)):
+		case commandExited, silence >= limit && (r.force || time.Now().After(safeAt)):
 			return nil
-		case local:
+		case local && silence < limit:
 			continue
-		case silence < silenceLimit:
+		case silence < limit:
 			text = fmt.Sprintf("Checking whether another roll (%v) is still running.", previous)
 		default:
 			text = fmt.Sprintf("The other roll stopped responding, but its command may run until %s. Waiting until "+

@@ -10,9 +10,9 @@ import (
 	"strings"
 	"time"
 
-	"github.com/ctl-sh/ctl/internal/api/client"
 	"github.com/ctl-sh/ctl/internal/api/health"
 	"github.com/ctl-sh/ctl/internal/cli"
+	"github.com/ctl-sh/ctl/internal/cli/agentconn"
 	"github.com/ctl-sh/ctl/internal/util/failure"
 	"github.com/ctl-sh/ctl/internal/util/lazyregexp"
 	"github.com/ctl-sh/ctl/internal/util/shellquote"
@@ -238,7 +238,6 @@ func (r *roller) checkAndReportNodes(ctx context.Context, m *membership) error {
 		nameWidth, addressWidth = max(nameWidth, len(n.Name)), max(addressWidth, len(n.Address))
 	}
 	var problems []error
-	instances := map[string][]string{}
 	r.report("", "Plan:")
 	for i, n := range s.Pending {
 		var h *nodeHealth
@@ -246,7 +245,7 @@ func (r *roller) checkAndReportNodes(ctx context.Context, m *membership) error {
 			if h, err = r.cluster.readNode(ctx, n.Name); err != nil || s.Current != nil {
 				return err
 			}
-			if err := r.checkRemovable(ctx, m, n.Name, h, instances); err != nil {
+			if err := r.checkRemovable(ctx, m, n.Name, h); err != nil {
 				return err
 			}
 			return r.checkReachable(ctx, m, n)
@@ -274,17 +273,14 @@ func (r *roller) checkAndReportNodes(ctx context.Context, m *membership) error {
 
 // checkReachable fails unless the node's agent responds.
 func (r *roller) checkReachable(ctx context.Context, m *membership, n node) error {
-	if !m.alive[n.Name] {
-		return failure.Newf(failure.Unavailable, "the agent is not running; start it, or add -skip %s",
-			shellquote.Quote(n.Name))
+	err := errNotRunning
+	if m.alive[n.Name] {
+		err = r.cluster.probe(ctx, n)
 	}
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
-	_, err := r.cluster.connect(ctx, n)
-	if err != nil && client.StatusCode(err) == 0 {
-		return failure.Wrap(failure.Unavailable, err)
+	if err == nil || agentconn.IsRejection(err) {
+		return err
 	}
-	return err
+	return failure.Newf(failure.Unavailable, "%w; start the agent, or add -skip %s", err, shellquote.Quote(n.Name))
 }
 
 // reportEnd reports a roll that was completed or discarded.

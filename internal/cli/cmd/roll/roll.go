@@ -55,7 +55,7 @@ leader, then the client agents. For each node, ctl roll:
   3. Runs COMMAND.
   4. Waits until the agent responds, the services and checks are as healthy as
      before, and a server has caught up and votes again.
-  5. Ends maintenance mode, unless an operator had enabled it.
+  5. Ends maintenance mode, unless an operator has also drained the node.
 
 The first failure stops the roll and leaves that node drained. Run the same
 command again to resume. COMMAND runs again for a node on which it failed or was
@@ -200,11 +200,12 @@ func (o *options) run(cmd *cobra.Command, f *cli.Factory, conn *cli.Conn, change
 		options: o,
 		cluster: newHTTPCluster(conn),
 		// A failed write to stdout must not stop a roll halfway; it is reported on exit.
-		report: func(name, text string) { _ = change.Record(name, "%s", text) },
-		execute: func(ctx context.Context, n node, deadline time.Time) error {
-			return runChild(ctx, child, o.command, n, deadline)
-		},
+		report:      func(name, text string) { _ = change.Record(name, "%s", text) },
 		undoCommand: "drain -undo",
+	}
+	r.execute = func(ctx context.Context, n node, deadline time.Time) error {
+		child.MarkerFile = r.self.commandMarker()
+		return runChild(ctx, child, o.command, n, deadline)
 	}
 	if _, name := conn.Context(); name != "" {
 		r.undoCommand += " -context " + shellquote.Quote(name)

@@ -14,6 +14,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/ctl-sh/ctl/internal/api"
 	"github.com/ctl-sh/ctl/internal/cli"
 	"github.com/ctl-sh/ctl/internal/cli/clitest"
 	"github.com/ctl-sh/ctl/internal/util/backoff"
@@ -46,7 +47,7 @@ func checkOutcome(t *testing.T, c *fakeCluster, err error, want string) {
 		t.Errorf("error = %v, want %q", err, want)
 	}
 	for name, n := range c.nodes {
-		if err != nil && n.reason == maintenanceReason && !strings.Contains(err.Error(), "`ctl drain -undo "+name+"`") {
+		if err != nil && n.reason == api.RollMaintenanceReason && !strings.Contains(err.Error(), "`ctl drain -undo "+name+"`") {
 			t.Errorf("%s is drained, but the error does not name it: %v", name, err)
 		}
 	}
@@ -154,6 +155,36 @@ func TestRoll(t *testing.T) {
 		{name: "no restart", options: func(o *options) { o.expectRestart = true },
 			err: "has not restarted", want: "c1=0 c2=0 s1=0 s2=1* s3=0",
 			command: func(context.Context, *fakeCluster, string) error { return nil }},
+		{name: "a broken connection is not a restart", options: func(o *options) { o.expectRestart = true },
+			err: "has not restarted", want: "c1=0 c2=0 s1=0 s2=1* s3=0",
+			command: func(_ context.Context, c *fakeCluster, name string) error {
+				c.edit(func() {
+					c.nodes[name].upAt = time.Now().Add(5 * time.Second)
+				})
+				return nil
+			}},
+		{name: "upgrade of an old agent", options: func(o *options) { o.expectRestart = true },
+			before: func(c *fakeCluster) { c.nodes["s2"].old = true }, want: "c1=1 c2=1 s1=1 s2=1 s3=1"},
+		{name: "restart of an old agent", options: func(o *options) { o.expectRestart = true },
+			before: func(c *fakeCluster) { c.nodes["s2"].old = true },
+			err:    "unknown whether the agent has restarted", code: 15, want: "c1=0 c2=0 s1=0 s2=1* s3=0",
+			command: func(_ context.Context, c *fakeCluster, name string) error {
+				c.restart(name)
+				c.edit(func() { c.nodes[name].old = true })
+				return nil
+			}},
+		{name: "other instance's agent was just killed", options: func(o *options) { o.filter = "c2" },
+			before: func(c *fakeCluster) { c.nodes["c1"].upAt = time.Now().Add(time.Hour) },
+			err:    "not counting node c1: connection refused", code: 16, want: untouched},
+		{name: "other instance's agent is killed while draining", options: func(o *options) { o.filter = "c2" },
+			before: func(c *fakeCluster) {
+				time.AfterFunc(time.Second, func() { c.edit(func() { c.nodes["c1"].upAt = time.Now().Add(time.Hour) }) })
+			},
+			err: "not counting node c1", code: 16, want: untouched},
+		{name: "other instance has no agent", options: func(o *options) { o.filter = "c2" },
+			before: func(c *fakeCluster) { c.nodes["c1"].external = true }, want: "c1=0 c2=1 s1=0 s2=0 s3=0"},
+		{name: "other instance's agent denies the token", options: func(o *options) { o.filter = "c2" },
+			before: func(c *fakeCluster) { c.nodes["c1"].forbidden = true }, want: "c1=0 c2=1 s1=0 s2=0 s3=0"},
 		{name: "late reboot", options: func(o *options) { o.expectRestart = true }, want: "c1=1 c2=1 s1=1 s2=1 s3=1",
 			command: func(_ context.Context, c *fakeCluster, name string) error {
 				time.AfterFunc(30*time.Second, func() {
@@ -405,6 +436,18 @@ func TestTakeover(t *testing.T) {
 			}
 		})
 	}
+}
+
+// TestProbesOnlyWhatItCountsOn rolls one of five instances, of which the first is dead.
+func TestProbesOnlyWhatItCountsOn(t *testing.T) {
+	inBubble(t, "s1 c1 c2 c3 c4 c5", func(t *testing.T, c *fakeCluster) {
+		c.nodes["c1"].upAt = time.Now().Add(time.Hour)
+		run := &fakeRun{fakeCluster: c}
+		checkOutcome(t, c, run.roll(t.Context(), func(o *options) { o.filter, o.minHealthy = "c5", 2 }), "")
+		if c.nodes["c3"].probes == 0 || c.nodes["c4"].probes > 0 {
+			t.Errorf("c3 was probed %d times and c4 %d times, want only c3", c.nodes["c3"].probes, c.nodes["c4"].probes)
+		}
+	})
 }
 
 func TestUsage(t *testing.T) {

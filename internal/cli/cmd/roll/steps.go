@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"os"
 	"slices"
 	"time"
 
@@ -27,6 +28,9 @@ const (
 	// is longer, because the command may have returned before the agent stopped.
 	settleAfterRestart   = 3 * time.Second
 	settleWithoutRestart = 10 * time.Second
+	// gossipDelay is the time that gossip is given to spread an agent's start time, so that a restart just before the
+	// command is not mistaken for its result.
+	gossipDelay = time.Second
 	// reportInterval is how long a wait lasts before its reason is reported, and the minimum time between reports.
 	reportInterval = 5 * time.Second
 )
@@ -112,27 +116,23 @@ func (r *roller) rollPending(ctx context.Context) error {
 // rollNext finishes the current turn or, if there is none, that of the next node.
 func (r *roller) rollNext(ctx context.Context) error {
 	start := time.Now()
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel() // closes the connections to the agent
 	if t := r.state.Current; t != nil && t.TimedOut {
 		// The operator has fixed either the node, or something that the command installs.
 		t.TimedOut = false
 		t.CommandDone = t.CommandDone && withTimeout(ctx, func(ctx context.Context) error {
-			_, err := r.checkRecovered(ctx, new(uint64))
+			_, err := r.checkRecovered(ctx, &recovery{})
 			return err
 		}) == nil
 	}
-	var agentStopped <-chan struct{}
 	if t := r.state.Current; t == nil || !t.CommandDone {
 		if err := r.drain(ctx); err != nil {
 			return err
 		}
-		var err error
-		if agentStopped, err = r.runCommand(ctx); err != nil {
+		if err := r.runCommand(ctx); err != nil {
 			return err
 		}
 	}
-	if err := r.awaitRecovery(ctx, agentStopped); err != nil {
+	if err := r.awaitRecovery(ctx); err != nil {
 		return err
 	}
 	if err := r.undrain(ctx); err != nil {
@@ -170,7 +170,7 @@ func (r *roller) beginTurn(ctx context.Context) (*nodeHealth, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := r.checkRemovable(ctx, m, n.Name, h, map[string][]string{}); err != nil {
+	if err := r.checkRemovable(ctx, m, n.Name, h); err != nil {
 		return nil, err
 	}
 	if err := r.checkReachable(ctx, m, n); err != nil {
@@ -208,13 +208,22 @@ func (r *roller) drain(ctx context.Context) error {
 		r.reportStep("drained")
 		serving = h.baseline()
 	}
+	var wait time.Duration
 	if len(h.baseline().Healthy) > 0 && t.Drained {
-		backoff.Sleep(ctx, r.drainWait)
+		wait = r.drainWait
 	}
+	if r.expectRestart {
+		wait = max(wait, gossipDelay)
+	}
+	backoff.Sleep(ctx, wait)
 	// Another node may have failed meanwhile. The drained one is then needed, so that is not retried.
 	var declined error
 	err = r.retry(ctx, limit, func(ctx context.Context) error {
-		err := r.checkMinHealthy(ctx, t.Node.Name, serving, map[string][]string{})
+		m, err := r.cluster.readMembership(ctx)
+		if err != nil {
+			return err
+		}
+		err = r.checkMinHealthy(ctx, m, t.Node.Name, serving)
 		if cli.ExitCode(err) == cli.ExitUnhealthy {
 			declined = err
 			return nil
@@ -298,61 +307,57 @@ func (r *roller) undrain(ctx context.Context) error {
 	return nil
 }
 
-// connect connects to the current node's agent until ctx is done. Only the attempt is limited by requestTimeout.
-func (r *roller) connect(ctx context.Context) (<-chan struct{}, error) {
-	ctx, cancel := context.WithCancelCause(ctx)
-	defer time.AfterFunc(requestTimeout, func() { cancel(context.DeadlineExceeded) }).Stop()
-	closed, err := r.cluster.connect(ctx, r.state.Current.Node)
-	if err != nil {
-		cancel(nil)
-	}
-	return closed, err
-}
-
-func isClosed(c <-chan struct{}) bool {
-	select {
-	case <-c:
-		return true
-	default:
-		return false
-	}
-}
-
-// runCommand runs the command for the current node. It returns a channel that is closed when the agent that ran before
-// the command has stopped, or nil if none ran.
-func (r *roller) runCommand(ctx context.Context) (agentStopped <-chan struct{}, err error) {
+// runCommand runs the command for the current node.
+func (r *roller) runCommand(ctx context.Context) error {
 	s, t := r.state, r.state.Current
-	err = r.retry(ctx, r.patience(), func(context.Context) (err error) {
-		if agentStopped, err = r.connect(ctx); t.CommandStarted {
-			return nil // an earlier command may have left the agent stopped
+	err := r.retry(ctx, r.patience(), func(ctx context.Context) error {
+		m, err := r.cluster.readMembership(ctx)
+		if err != nil {
+			return err
 		}
-		return err
+		if started, ok := m.started[t.Node.Name]; ok {
+			t.AgentStarted = started
+		} else if !t.CommandStarted { // an earlier command may have left the agent stopped
+			return errNotRunning
+		}
+		return nil
 	})
 	if err != nil {
-		return nil, err
+		return err
 	}
-	t.CommandStarted, t.Restarted, s.CommandDeadline = true, agentStopped == nil, time.Now().Add(r.timeout)
+	t.CommandStarted, s.CommandDeadline = true, time.Now().Add(r.timeout)
 	if err := r.saveState(ctx); err != nil {
-		return nil, err
+		return err
 	}
+	marker := r.self.commandMarker()
+	if err := os.WriteFile(marker, nil, 0o600); err != nil {
+		return err
+	}
+	defer os.Remove(marker)
 	r.reportStep("running the command")
 	err = r.execute(ctx, t.Node, s.CommandDeadline)
 	s.CommandDeadline = time.Time{}
 	switch {
 	case errors.Is(err, errExpired):
-		return nil, failure.Newf(failure.Timeout,
+		return failure.Newf(failure.Timeout,
 			"the command did not finish within -timeout (%v) and was terminated", r.timeout)
 	case err != nil:
-		return nil, fmt.Errorf("the command failed: %w", err)
+		return fmt.Errorf("the command failed: %w", err)
 	}
-	// Another run could not tell whether the expected restart has happened, so it would have to repeat the command.
-	t.CommandDone = !r.expectRestart
-	return agentStopped, nil
+	t.CommandDone = true
+	return nil
 }
 
-// checkRecovered returns the health of the current node, or an error that says why it has not recovered. A server must
-// have reached *minIndex, which is set to the leader's last index if it is 0.
-func (r *roller) checkRecovered(ctx context.Context, minIndex *uint64) (*nodeHealth, error) {
+// recovery is what has been observed of one agent process.
+type recovery struct {
+	started      string // as in membership
+	minIndex     uint64 // the leader's last index when the process was first seen; a server must reach it
+	healthySince time.Time
+}
+
+// checkRecovered returns the health of the current node, or an error that says why it has not recovered. It resets seen
+// if the agent process has changed.
+func (r *roller) checkRecovered(ctx context.Context, seen *recovery) (*nodeHealth, error) {
 	t := r.state.Current
 	m, err := r.cluster.readMembership(ctx)
 	if err != nil {
@@ -365,14 +370,24 @@ func (r *roller) checkRecovered(ctx context.Context, minIndex *uint64) (*nodeHea
 		return nil, errors.New("the agent has not rejoined the cluster")
 	}
 	t.Node = m.nodes[t.Node.Name]
-	*minIndex = cmp.Or(*minIndex, m.servers.Leader.LastIndex)
+	if started := m.started[t.Node.Name]; started != seen.started || seen.minIndex == 0 {
+		*seen = recovery{started: started, minIndex: m.servers.Leader.LastIndex}
+	}
+	switch {
+	case !r.expectRestart || seen.started != t.AgentStarted:
+	case seen.started == "":
+		return nil, errors.New("it is unknown whether the agent has restarted, because its version does not report " +
+			"its start time; upgrade the agent, or omit -expect-restart")
+	default:
+		return nil, errors.New("the agent has not restarted")
+	}
 	switch s := m.raftServer(t.Node.Name); {
 	case !t.Node.Server && !t.Voter:
 	case s == nil || t.Voter && !s.Voter:
 		return nil, errors.New("the server has not regained its place in the Raft configuration")
 	case s.LastIndex == 0:
 		return nil, errors.New("the server does not respond")
-	case !m.isCaughtUp(s) || s.LastIndex < *minIndex:
+	case !m.isCaughtUp(s) || s.LastIndex < seen.minIndex:
 		return nil, errors.New("the server has not caught up with the leader")
 	}
 	h, err := r.cluster.readNode(ctx, t.Node.Name)
@@ -382,54 +397,38 @@ func (r *roller) checkRecovered(ctx context.Context, minIndex *uint64) (*nodeHea
 	return h, h.compareWith(t.Before)
 }
 
-// awaitRecovery waits until the current node has stayed healthy, with one agent process, for the settle time. closed
-// is an open connection to the agent, or nil.
-func (r *roller) awaitRecovery(turnCtx context.Context, closed <-chan struct{}) error {
+// awaitRecovery waits until the current node has stayed healthy, with one agent process, for the settle time.
+func (r *roller) awaitRecovery(ctx context.Context) error {
 	t := r.state.Current
-	var healthySince time.Time
-	var minIndex uint64
-	observe := func(ctx context.Context) (h *nodeHealth, err error) {
-		if isClosed(closed) && turnCtx.Err() == nil {
-			closed, healthySince, minIndex, t.Restarted = nil, time.Time{}, 0, true
-		}
-		t.CommandDone = t.CommandDone || t.Restarted
-		h, err = r.checkRecovered(ctx, &minIndex)
+	var seen recovery
+	err := r.retry(ctx, r.timeout, func(ctx context.Context) error {
+		h, err := r.checkRecovered(ctx, &seen)
 		// This can fail for as long as the node is down, if it is the only server or the only agent that ctl can use.
-		writeErr := r.writeState(ctx)
+		if writeErr := r.writeState(ctx); err == nil || errors.Is(writeErr, errLockLost) {
+			err = writeErr
+		}
+		since := cmp.Or(seen.healthySince, time.Now())
+		settled := err == nil && time.Since(since) >= r.settleTime(h, seen.started != t.AgentStarted)
+		if settled || err == nil && seen.healthySince.IsZero() { // an agent logs every forwarded probe
+			if err = r.cluster.probe(ctx, t.Node); err != nil {
+				err = fmt.Errorf("the agent does not respond: %w", err)
+			}
+		}
 		switch {
-		case errors.Is(writeErr, errLockLost):
-			return nil, writeErr
-		case !t.CommandDone:
-			return nil, errors.New("the agent has not restarted")
-		case err != nil || writeErr != nil || closed != nil:
-			return h, cmp.Or(err, writeErr)
+		case err != nil:
+			seen.healthySince = time.Time{}
+		case !settled:
+			seen.healthySince, err = cmp.Or(seen.healthySince, time.Now()), errSettling
 		}
-		if closed, err = r.connect(turnCtx); err != nil {
-			return nil, fmt.Errorf("the agent does not respond: %w", err)
-		}
-		return h, nil
-	}
-	err := r.retry(turnCtx, r.timeout, func(ctx context.Context) error {
-		h, err := observe(ctx)
-		if err != nil {
-			healthySince = time.Time{}
-			return err
-		}
-		if healthySince.IsZero() {
-			healthySince = time.Now()
-		}
-		if time.Since(healthySince) < r.settleTime(h) || isClosed(closed) {
-			return errSettling
-		}
-		return nil
+		return err
 	})
 	switch {
-	case turnCtx.Err() != nil || errors.Is(err, errLockLost):
-		return cmp.Or(context.Cause(turnCtx), err)
+	case ctx.Err() != nil || errors.Is(err, errLockLost):
+		return cmp.Or(context.Cause(ctx), err)
 	case err != nil:
 		t.TimedOut = true
 		return failure.Newf(failure.Timeout, "the node did not recover within -timeout (%v): %w", r.timeout, err)
-	case t.Restarted:
+	case seen.started != t.AgentStarted:
 		r.reportStep("healthy after the agent restarted")
 	default:
 		r.reportStep("healthy; no agent restart was seen")
@@ -438,11 +437,11 @@ func (r *roller) awaitRecovery(turnCtx context.Context, closed <-chan struct{}) 
 }
 
 // settleTime returns how long the current node must stay healthy.
-func (r *roller) settleTime(h *nodeHealth) time.Duration {
+func (r *roller) settleTime(h *nodeHealth, restarted bool) time.Duration {
 	switch {
 	case r.settle >= 0:
 		return r.settle
-	case r.state.Current.Restarted:
+	case restarted:
 		return max(h.checkPeriod(), min(settleAfterRestart, r.timeout/2))
 	}
 	return max(h.checkPeriod(), min(settleWithoutRestart, r.timeout/2))
