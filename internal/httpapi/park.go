@@ -11,6 +11,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/ctl-sh/ctl/internal/api"
 	"github.com/ctl-sh/ctl/internal/httpapi/httpserver"
 	"github.com/ctl-sh/ctl/internal/httpapi/parking"
 	"github.com/ctl-sh/ctl/internal/state/query"
@@ -102,6 +103,9 @@ func (q parkedRequest) resumeAndRespond(prev *checkpoint, change *parking.Change
 	defer context.AfterFunc(q.conn.Context, func() { _ = q.conn.Close() })() // even if the client does not read
 	if s := q.runOnceForIdenticalRequests(prev, change); s != nil {
 		m.logRequest(q.conn.Context, "request finished", http.MethodGet, s.path, q.conn.RemoteAddr().String(), s.resp, prev.start)
+		if m.cfg.Count != nil {
+			m.cfg.Count(s.usageKey, s.usage)
+		}
 		q.setWriteDeadline()
 		_, err := q.conn.Write(s.bytes)
 		s.route.observe.Observe(s.resp.status, time.Since(prev.start))
@@ -184,6 +188,9 @@ type sharedResponse struct {
 	resp  *encodedResponse // without a body, unless the request has failed
 	bytes []byte
 	close bool
+
+	usageKey api.UsageKey // the requests have the same token and client host
+	usage    api.Usage
 }
 
 // runOnceForIdenticalRequests returns the response to all requests that are identical to q and waited for the same
@@ -216,6 +223,7 @@ func (q parkedRequest) runOnceForIdenticalRequests(prev *checkpoint, change *par
 			return nil
 		}
 		a.adjustErrorForClient(r.Method)
+		usage := responseUsage(&x, a)
 		m.writeResponse(w, r, a)
 		w.Finish()
 		return &sharedResponse{
@@ -224,6 +232,9 @@ func (q parkedRequest) runOnceForIdenticalRequests(prev *checkpoint, change *par
 			resp:  a,
 			bytes: b.Bytes(),
 			close: r.Close || a.close,
+
+			usageKey: m.usageKey(&x),
+			usage:    usage,
 		}
 	}).(*sharedResponse)
 	return s

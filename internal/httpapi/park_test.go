@@ -18,6 +18,7 @@ import (
 
 	"github.com/ctl-sh/ctl/internal/state/query"
 
+	"github.com/ctl-sh/ctl/internal/api"
 	"github.com/ctl-sh/ctl/internal/httpapi/httpserver"
 )
 
@@ -156,6 +157,34 @@ func TestParkedReads(t *testing.T) {
 	}()
 	clients[2].want(500, "the agent is shutting down")
 	<-stopped
+}
+
+func TestIdenticalParkedReadsAreEachCounted(t *testing.T) {
+	p := newParkedRoute()
+	var mu sync.Mutex
+	var got api.Usage
+	m := newMux(t, Config{Routes: []Route{p.route()}, Count: func(_ api.UsageKey, u api.Usage) {
+		mu.Lock()
+		defer mu.Unlock()
+		got.Add(u)
+	}})
+	l := listen(t)
+	startComponent(t, httpserver.New(httpserver.Config{Listeners: []net.Listener{l}, Handler: m}).Run)
+	clients := []*rawClient{dialClient(t, l.Addr().String()), dialClient(t, l.Addr().String())}
+	for _, c := range clients {
+		c.send("/v1/x?index=1", "a")
+	}
+	p.waitForParked(len(clients))
+	p.set("new")
+	const body = "new for a"
+	for _, c := range clients {
+		c.want(200, body)
+	}
+	mu.Lock()
+	defer mu.Unlock()
+	if want := (api.Usage{Blocking: 2, Reads: 2, Bytes: 2 * uint64(len(body))}); got != want {
+		t.Errorf("counted %+v, want %+v", got, want)
+	}
 }
 
 // TestStopAfterParkedRead tests a client whose next request on the same connection cannot be parked.

@@ -108,8 +108,9 @@ type encodedResponse struct {
 	large         *largeBody    // budget entry for body, if set
 	oversizeBytes int64         // size of a body that was withheld; see WireResponse.Size
 	stream        func(context.Context, io.Writer) error
-	close         bool // close the connection afterwards
-	bodyUnread    bool // the client may still be sending a body that is ignored
+	countStream   func(bytes int) // if set, it is called for each write of stream
+	close         bool            // close the connection afterwards
+	bodyUnread    bool            // the client may still be sending a body that is ignored
 }
 
 func textResponse(status int, s string) *encodedResponse {

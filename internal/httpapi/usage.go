@@ -21,6 +21,16 @@ func (m *Mux) countResponse(x *exchange, a *encodedResponse) {
 	if x.fromAgent && x.hops > 0 && x.wire.Agent == "" && x.wire.Path == "/v1/status/leader" {
 		return // a liveness probe of a connection, which has no caller
 	}
+	key := m.usageKey(x)
+	m.cfg.Count(key, responseUsage(x, a))
+	if a.stream != nil {
+		key := key // only a stream's key escapes to the heap
+		a.countStream = func(bytes int) { m.cfg.Count(key, api.Usage{Bytes: uint64(bytes)}) }
+	}
+}
+
+// responseUsage returns the counts of a request and its response, without the bytes of a stream.
+func responseUsage(x *exchange, a *encodedResponse) api.Usage {
 	u := api.Usage{Bytes: uint64(len(a.body))}
 	if x.req != nil {
 		u.Bytes += uint64(len(x.req.Body))
@@ -33,7 +43,7 @@ func (m *Mux) countResponse(x *exchange, a *encodedResponse) {
 	default:
 		u.Writes = 1
 	}
-	m.cfg.Count(m.usageKey(x), u)
+	return u
 }
 
 func (a *encodedResponse) isRejection() bool {

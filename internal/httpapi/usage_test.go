@@ -3,6 +3,7 @@ package httpapi
 import (
 	"context"
 	"fmt"
+	"io"
 	"net/http"
 	"net/http/httptest"
 	"strings"
@@ -33,6 +34,12 @@ func TestRequestsCountOnceWhereTheyAreAnswered(t *testing.T) {
 		{Method: http.MethodGet, Pattern: "/v1/kv/{key...}", Where: Server, Handle: handle},
 		{Method: http.MethodPut, Pattern: "/v1/register", Where: Leader, Handle: handle},
 		{Method: http.MethodGet, Pattern: "/v1/agent/{service}", Where: Local, Handle: handle},
+		{Method: http.MethodGet, Pattern: "/v1/log", Where: Local, Handle: func(context.Context, *Request) (*Response, error) {
+			return &Response{Stream: func(_ context.Context, w io.Writer) error {
+				_, err := io.WriteString(w, "line")
+				return err
+			}}, nil
+		}},
 	}
 	var got []string
 	countAs := func(agent string) func(api.UsageKey, api.Usage) {
@@ -52,6 +59,7 @@ func TestRequestsCountOnceWhereTheyAreAnswered(t *testing.T) {
 		"GET /v1/kv/a?index=x":         "client {t c1 ::1 GET /v1/kv/{key...} a } {0 0 13 0 1}",
 		"PUT /v1/register?service=web": "server {t c1 ::1 PUT /v1/register web} {0 1 2 0 0}",
 		"GET /v1/agent/web":            "client {t c1 ::1 GET /v1/agent/{service} web} {1 0 0 0 0}",
+		"GET /v1/log":                  "client {t c1 ::1 GET /v1/log } {1 0 0 0 0}, client {t c1 ::1 GET /v1/log } {0 0 4 0 0}",
 		"PUT /v1/agent/web":            "client {t c1 ::1 unknown } {0 0 22 0 1}",
 	} {
 		method, target, _ := strings.Cut(request, " ")

@@ -207,6 +207,7 @@ func (m *Mux) writeStream(w http.ResponseWriter, r *http.Request, a *encodedResp
 	defer cancel()
 	ctx, cancelStream := context.WithCancel(ctx)
 	out := &streamWriter{w: w, rc: http.NewResponseController(w), idleTimeout: m.cfg.BodyIdleTimeout, onError: cancelStream}
+	out.count = a.countStream
 	if acceptsGzip(r.Header) && a.contentType != GzipType && !m.lacksTokenWithACLs(r) { // a compressor takes almost a megabyte
 		w.Header().Set("Content-Encoding", "gzip")
 		out.gz = newStreamGzip(w)
@@ -233,7 +234,8 @@ const GzipType = "application/x-gzip"
 type streamWriter struct {
 	rc          *http.ResponseController
 	idleTimeout time.Duration
-	onError     func() // called when the client has disconnected or does not read
+	onError     func()          // called when the client has disconnected or does not read
+	count       func(bytes int) // may be nil
 
 	mu    sync.Mutex
 	w     io.Writer
@@ -247,6 +249,9 @@ func (s *streamWriter) Write(b []byte) (int, error) {
 	defer s.mu.Unlock()
 	_ = s.rc.SetWriteDeadline(time.Now().Add(s.idleTimeout))
 	s.dirty = true
+	if s.count != nil {
+		s.count(len(b))
+	}
 	var n int
 	var err error
 	if s.gz != nil {
