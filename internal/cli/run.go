@@ -104,7 +104,7 @@ func describeFlagValues(flag *pflag.Flag) string {
 	case kind == "bool":
 		return "true or false"
 	case kind == "duration":
-		return `a duration with a unit, such as "30s" or "5m"`
+		return `a duration with a unit, such as "30s" or "5m"; the largest unit is "h"`
 	case strings.HasPrefix(kind, "uint"):
 		return "a non-negative integer"
 	case strings.HasPrefix(kind, "int"):

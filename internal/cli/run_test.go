@@ -388,7 +388,7 @@ func TestFlagErrorsNameTheType(t *testing.T) {
 		{"-uint=-1", "expected a non-negative integer"},
 		{"-float=x", "expected a number"},
 		{"-bool=x", "expected true or false"},
-		{"-time=5", `expected a duration with a unit, such as "30s" or "5m"`},
+		{"-time=5", `expected a duration with a unit, such as "30s" or "5m"; the largest unit is "h"`},
 	} {
 		got := clitest.Do(t, newCommand, clitest.Run{Args: []string{"x", c.arg}})
 		if got.Code != 1 || !strings.Contains(got.Err, c.want) || strings.Contains(got.Err, "strconv") {
