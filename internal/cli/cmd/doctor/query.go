@@ -39,6 +39,7 @@ type clusterState struct {
 	services     *clusterhealth.Services
 	servicesFrom *agentView
 	snapshots    *health.Snapshots
+	limits       []api.Limit // nil if unknown
 	subsets      *subsetList
 
 	datacenters datacenterReports
@@ -496,6 +497,11 @@ func (o *options) readClusterWideState(ctx context.Context, c *clusterState) {
 				c.snapshots = snapshots
 			}
 		}
+		if c.limits == nil && v.leader != "" && !c.hasLostQuorum() {
+			quick, cancel := context.WithTimeout(ctx, quickTimeout)
+			c.limits, reasons["rate limits"] = agent.Limits(quick, client.Options{})
+			cancel()
+		}
 		if c.ca == nil {
 			c.ca = o.readCAState(ctx, v)
 		}
@@ -524,6 +530,9 @@ func (o *options) readClusterWideState(ctx context.Context, c *clusterState) {
 	}
 	if err := reasons["scheduled snapshots"]; c.snapshots == nil && err != nil {
 		c.markUnchecked("scheduled snapshots", err)
+	}
+	if err := reasons["rate limits"]; err != nil && !agentconn.IsNotFound(err) { // older servers have no limits
+		c.markUnchecked("rate limits", err)
 	}
 	for _, v := range c.reachableViews() {
 		if v.diagnosis == nil {

@@ -116,6 +116,18 @@ func checkServiceHealth(c *clusterState) []finding {
 	return list
 }
 
+// checkRateLimits reports the limits on callers, which are intended, as a note.
+func checkRateLimits(c *clusterState) []finding {
+	if len(c.limits) == 0 {
+		return nil
+	}
+	return []finding{{
+		Severity: note, Check: "limits",
+		Summary: "An operator has rate-limited " + cli.Pluralize(len(c.limits), "token or node", "tokens or nodes") + ".",
+		Fix:     "No action is needed if this is intended. Run `ctl limit list` to see the limits, and `ctl limit lift` to remove one.",
+	}}
+}
+
 // checkScheduledSnapshots reports that scheduled snapshots fail, or that the last one is too old.
 func checkScheduledSnapshots(c *clusterState) []finding {
 	s := c.snapshots

@@ -45,8 +45,11 @@ func addTargetFlags(f *cli.Factory, cmd *cobra.Command) *targetFlags {
 // uuidLength is the length of a full AccessorID.
 const uuidLength = 36
 
-// resolve connects to the agent and returns the target. A prefix must match one of the results of listAccessors.
-func (t *targetFlags) resolve(cmd *cobra.Command, listAccessors func(context.Context) ([]string, error)) (api.LimitTarget, error) {
+// resolve connects to the agent and returns the target. A prefix must match one of the results of listAccessors, which
+// errors describe as kind.
+func (t *targetFlags) resolve(
+	cmd *cobra.Command, kind string, listAccessors func(context.Context) ([]string, error),
+) (api.LimitTarget, error) {
 	target := t.LimitTarget
 	if target.Validate() != nil {
 		return target, cli.Usagef(cmd, "specify either -accessor-id or -node (-token is the token that runs this command)")
@@ -65,7 +68,7 @@ func (t *targetFlags) resolve(cmd *cobra.Command, listAccessors func(context.Con
 	ids = slices.DeleteFunc(ids, func(id string) bool { return !strings.HasPrefix(strings.ToLower(id), prefix) })
 	switch len(ids) {
 	case 0:
-		return target, cli.FailKindf(failure.NotFound, "no match for the -accessor-id prefix %q; specify the full ID", prefix)
+		return target, cli.FailKindf(failure.NotFound, "no %s matches the -accessor-id prefix %q", kind, prefix)
 	case 1:
 		return api.LimitTarget{Token: ids[0]}, nil
 	default:
@@ -131,7 +134,7 @@ ctl limit set -accessor-id anonymous -rate 0`,
 		if err := cmp.Or(api.CheckLimitRate("-rate", *rate), api.CheckLimitTTL("-ttl", *ttl)); err != nil {
 			return cli.Usagef(cmd, "%v", err)
 		}
-		target, err := flags.resolve(cmd, flags.allAccessors)
+		target, err := flags.resolve(cmd, "token", flags.allAccessors)
 		if err != nil {
 			return err
 		}
@@ -165,7 +168,7 @@ This command is never rate-limited.`,
 	flags := addTargetFlags(f, cmd)
 	var change *cli.Change
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
-		target, err := flags.resolve(cmd, flags.limitedAccessors)
+		target, err := flags.resolve(cmd, "limit", flags.limitedAccessors)
 		if err != nil {
 			return err
 		}

@@ -112,6 +112,14 @@ func (a *limitAPI) authorizeOperator(ctx context.Context, r *httpapi.Request, ac
 	return auth, err
 }
 
+// accessorOf returns the AccessorID of auth's token, or "" if ACLs are disabled.
+func accessorOf(auth authz.Authorizer) string {
+	if s, ok := auth.(authz.Subject); ok {
+		return s.Subject()
+	}
+	return ""
+}
+
 func (a *limitAPI) handleListLimits(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
 	auth, err := a.authorizeOperator(ctx, r, authz.Read)
 	if err != nil {
@@ -170,7 +178,8 @@ func (a *limitAPI) handleSetLimit(ctx context.Context, r *httpapi.Request) (*htt
 	if _, err := a.Applier.Apply(ctx, ratelimit.TypeChange, change); err != nil {
 		return nil, err
 	}
-	a.Logger.Info("operator set a rate limit", "target", l.Target().String(), "rate", l.Rate, "ttl", ttl)
+	a.Logger.Info("operator set a rate limit", "target", l.Target().String(), "rate", l.Rate, "ttl", ttl,
+		"accessor", accessorOf(auth))
 	out := describeLimit(auth, l)
 	if out.Hidden {
 		out.LimitTarget, out.Hidden = body.LimitTarget, false // the client knows what it has sent
@@ -200,7 +209,7 @@ func (a *limitAPI) newNodeChange(r *httpapi.Request, name string) (c *ratelimit.
 }
 
 func (a *limitAPI) handleLiftLimit(ctx context.Context, r *httpapi.Request) (*httpapi.Response, error) {
-	_, err := a.authorizeOperator(ctx, r, authz.Write)
+	auth, err := a.authorizeOperator(ctx, r, authz.Write)
 	target := api.LimitTarget{Token: r.Query.Get("accessor"), Node: r.Query.Get("node")}
 	if err := cmp.Or(err, target.Validate()); err != nil {
 		return nil, err
@@ -213,6 +222,6 @@ func (a *limitAPI) handleLiftLimit(ctx context.Context, r *httpapi.Request) (*ht
 	if _, err := a.Applier.Apply(ctx, ratelimit.TypeChange, change); err != nil {
 		return nil, err
 	}
-	a.Logger.Info("operator lifted a rate limit", "target", target.String())
+	a.Logger.Info("operator lifted a rate limit", "target", target.String(), "accessor", accessorOf(auth))
 	return &httpapi.Response{Body: true}, nil
 }
