@@ -94,7 +94,8 @@ func newTokenListCommand(f *cli.Factory) *cobra.Command {
 	cmd := o.newListCommand(f)
 	cmd.Long = `List all tokens and when each was last used, in any datacenter. The time is
 updated at most once an hour. -unused lists only the tokens that are known to be
-unused, so it omits those whose usage is unknown.`
+unused, so it omits those whose usage in that period is unknown, and those that
+were created in it.`
 	cmd.Example += "\nctl acl token list -unused 2160h -o table   # not used for 90 days"
 	cmd.Flags().DurationVar(&unused, "unused", 0, "list only tokens that have not been used for this `DURATION`")
 	list := cmd.RunE
