@@ -265,10 +265,23 @@ func (r *roller) checkAndReportNodes(ctx context.Context, m *membership) error {
 			s.Done+i+1, nameWidth, n.Name, addressWidth, n.Address, role, notes)
 		r.report(n.Name, strings.TrimRight(line, " "))
 	}
+	r.reportSkipped(s, "Skipping %s for the rest of this roll. To roll skipped nodes, start another roll afterward")
 	if len(problems) > 0 {
 		return cli.Failf("Cannot start the roll. Nothing was changed.\n%w", errors.Join(problems...))
 	}
 	return nil
+}
+
+// reportSkipped names the nodes that any run of the roll has skipped, in format, and adds the flag that selects them.
+func (r *roller) reportSkipped(s *state, format string) {
+	var terms []string
+	for _, name := range s.Skipped {
+		terms = append(terms, fmt.Sprintf("Node == %q", name))
+	}
+	if len(terms) > 0 {
+		filter := shellquote.Quote(strings.Join(terms, " or "))
+		r.report("", fmt.Sprintf(format+" with -filter %s.", strings.Join(s.Skipped, ", "), filter))
+	}
 }
 
 // checkReachable fails unless the node's agent responds.
@@ -291,6 +304,7 @@ func (r *roller) reportEnd(s *state) {
 	} else {
 		r.report("", fmt.Sprintf("Rolled %s.", cli.Pluralize(s.Done, "node", "nodes")))
 	}
+	r.reportSkipped(s, "Skipped %s. To roll skipped nodes, start another roll")
 	for _, name := range s.drainedNodes() {
 		r.report(name, r.describeDrained(name))
 	}

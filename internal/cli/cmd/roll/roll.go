@@ -99,7 +99,8 @@ ctl roll -abort                 # discard an unfinished roll`,
 	flags.BoolVar(&o.servers, "servers", false, "roll only the servers, including read replicas")
 	flags.StringVar(&o.service, "service", "", "roll only the nodes that run the service `NAME`")
 	flags.StringVar(&o.filter, "filter", "", "roll only the nodes that match `EXPRESSION`, as in \"ctl catalog nodes\"")
-	flags.StringSliceVar(&o.skip, "skip", nil, "`NODE` to leave out, for example because it is down; can be repeated")
+	flags.StringSliceVar(&o.skip, "skip", nil, "`NODE` to leave out for the rest of the roll, even if you resume "+
+		"without this flag; can be repeated")
 	flags.IntVar(&o.minHealthy, "min-healthy", 1, "minimum `NUMBER` of healthy instances that each service must keep; "+
 		"0 allows draining the last instance")
 	flags.BoolVar(&o.allowOutage, "allow-outage", false, "allow losing quorum in a cluster of one or two servers")

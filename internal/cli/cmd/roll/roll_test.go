@@ -450,6 +450,36 @@ func TestProbesOnlyWhatItCountsOn(t *testing.T) {
 	})
 }
 
+// checkOutput checks that the run has printed each text, in order.
+func (r *fakeRun) checkOutput(texts ...string) {
+	r.t.Helper()
+	output := strings.Join(r.output, "\n") + "\n"
+	rest := output
+	for _, text := range texts {
+		var found bool
+		if _, rest, found = strings.Cut(rest, text); !found {
+			r.t.Errorf("%q is missing or out of order in:\n%s", text, output)
+			return
+		}
+	}
+}
+
+// failOn returns a command that fails for one node.
+func failOn(node string) func(context.Context, string) error {
+	return func(_ context.Context, name string) error { return map[string]error{node: errRefused}[name] }
+}
+
+func TestEarlierSkipIsReported(t *testing.T) {
+	inBubble(t, "s1 s2 s3 c1 c2", func(t *testing.T, c *fakeCluster) {
+		first := &fakeRun{fakeCluster: c, command: failOn("c1")}
+		checkOutcome(t, c, first.roll(t.Context(), func(o *options) { o.skip = []string{"s3", "c2"} }), "command failed")
+		second := &fakeRun{fakeCluster: c}
+		checkOutcome(t, c, second.roll(t.Context()), "")
+		const hint = `-filter 'Node == "s3" or Node == "c2"'`
+		second.checkOutput("Plan:", "Skipping s3, c2", hint, "running the command", "Rolled 3", "Skipped s3, c2", hint)
+	})
+}
+
 func TestUsage(t *testing.T) {
 	var cases []clitest.Case
 	for args, text := range map[string]string{
