@@ -56,6 +56,32 @@ func (h *nodeHealth) relevantChecks() []api.Check {
 	})
 }
 
+// formatFailing lists the relevant checks that are not passing. It returns "" if there are none.
+func (h *nodeHealth) formatFailing() string {
+	var failing []string
+	for _, c := range h.relevantChecks() {
+		if c.Status != api.Passing {
+			failing = append(failing, fmt.Sprintf("%q (%s)", c.CheckID, c.Status))
+		}
+	}
+	slices.Sort(failing)
+	return health.FormatNames(failing)
+}
+
+// formatServices lists the node's services, and marks those whose instances are all critical.
+func (h *nodeHealth) formatServices() string {
+	var names []string
+	healthy := h.baseline().Healthy
+	for _, name := range slices.Compact(slices.Sorted(maps.Values(h.services))) {
+		if healthy[name] > 0 {
+			names = append(names, name)
+		} else if name != api.ConsulService {
+			names = append(names, name+" (critical)")
+		}
+	}
+	return health.FormatNames(names)
+}
+
 // baseline is the health that a node must regain. It counts instances by service name, because their IDs may change.
 type baseline struct {
 	// Passing counts the passing instances, and Healthy also those with a warning. Both ignore node checks.

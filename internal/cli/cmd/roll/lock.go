@@ -47,6 +47,8 @@ type state struct {
 	Current *turn `json:",omitempty"`
 	// Skipped names the nodes of -skip, and LeftDrained those of them that were skipped during their turn.
 	Skipped, LeftDrained []string `json:",omitempty"`
+	// Failing holds the result of formatFailing for the finished nodes that had failing checks, by name.
+	Failing map[string]string `json:",omitempty"`
 	// CommandDeadline is set while the command may be running. The command is terminated at that time.
 	CommandDeadline time.Time `json:",omitzero"`
 }
@@ -69,6 +71,8 @@ func (s *state) formatProgress() string {
 type turn struct {
 	Node   node
 	Before baseline
+	// FailingBefore is the result of formatFailing before the node was drained.
+	FailingBefore string `json:",omitempty"`
 	// Voter is set for a server that must vote again.
 	Voter bool
 	// Drained is set from before a roll enables maintenance mode until after it has disabled it.

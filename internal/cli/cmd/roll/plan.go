@@ -257,7 +257,7 @@ func (r *roller) checkAndReportNodes(ctx context.Context, m *membership) error {
 			problems = append(problems, fmt.Errorf("  %s: %w", n.Name, err))
 		}
 		role, _ := m.role(n)
-		notes := health.FormatNames(slices.Sorted(maps.Keys(h.baseline().Healthy)))
+		notes := h.formatServices()
 		if h.isDrained() && !h.isDrainedByRoll() {
 			notes = "stays in maintenance mode"
 		}
@@ -303,6 +303,9 @@ func (r *roller) reportEnd(s *state) {
 			cli.Pluralize(len(s.Pending), "node was", "nodes were")))
 	} else {
 		r.report("", fmt.Sprintf("Rolled %s.", cli.Pluralize(s.Done, "node", "nodes")))
+	}
+	for _, name := range slices.Sorted(maps.Keys(s.Failing)) {
+		r.report(name, fmt.Sprintf("Node %s was rolled, but had failing checks: %s.", name, s.Failing[name]))
 	}
 	r.reportSkipped(s, "Skipped %s. To roll skipped nodes, start another roll")
 	for _, name := range s.drainedNodes() {

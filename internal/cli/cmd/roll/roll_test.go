@@ -480,6 +480,20 @@ func TestEarlierSkipIsReported(t *testing.T) {
 	})
 }
 
+func TestCheckThatFailedBeforeIsReported(t *testing.T) {
+	inBubble(t, "s1 c1 c2 c3", func(t *testing.T, c *fakeCluster) {
+		c.nodes["c1"].unhealthy = true
+		web := func(o *options) { o.service = "web" }
+		first := &fakeRun{fakeCluster: c, command: failOn("c3")}
+		checkOutcome(t, c, first.roll(t.Context(), web), "command failed")
+		first.checkOutput("client     web (critical)\n", "client     web\n",
+			`c1: checks are failing as before: "http" (critical); no agent restart was seen`, "c2: healthy; no agent")
+		second := &fakeRun{fakeCluster: c}
+		checkOutcome(t, c, second.roll(t.Context(), web), "")
+		second.checkOutput("Rolled 3 nodes.\n" + `Node c1 was rolled, but had failing checks: "http" (critical).`)
+	})
+}
+
 func TestUsage(t *testing.T) {
 	var cases []clitest.Case
 	for args, text := range map[string]string{

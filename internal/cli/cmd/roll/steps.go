@@ -132,27 +132,51 @@ func (r *roller) rollNext(ctx context.Context) error {
 			return err
 		}
 	}
-	if err := r.awaitRecovery(ctx); err != nil {
+	restarted, err := r.awaitRecovery(ctx)
+	if err != nil {
 		return err
 	}
 	if err := r.undrain(ctx); err != nil {
 		return fmt.Errorf("cannot end maintenance mode: %w", err)
 	}
 	t := r.state.Current
+	var failing string
 	// Alias checks, such as those of sidecars, can pass only now.
-	err := r.retry(ctx, r.timeout, func(ctx context.Context) error {
+	err = r.retry(ctx, r.timeout, func(ctx context.Context) error {
 		h, err := r.cluster.readNode(ctx, t.Node.Name)
 		if err != nil {
 			return err
 		}
+		failing = h.formatFailing()
 		return h.compareWith(t.Before)
 	})
 	if err != nil {
 		t.TimedOut = ctx.Err() == nil
 		return failure.Newf(failure.Timeout, "the node is unhealthy after leaving maintenance mode: %w", err)
 	}
+	r.recordRecovery(failing, restarted)
 	r.reportStep("done in %v", time.Since(start).Round(time.Second))
 	return nil
+}
+
+// recordRecovery reports the health of the current node, and saves its failing checks for the summary.
+func (r *roller) recordRecovery(failing string, restarted bool) {
+	s, status := r.state, "healthy"
+	if failing != "" {
+		if s.Failing == nil {
+			s.Failing = map[string]string{}
+		}
+		s.Failing[s.Current.Node.Name] = failing
+		status = "checks are failing: " + failing
+		if failing == s.Current.FailingBefore {
+			status = "checks are failing as before: " + failing
+		}
+	}
+	if restarted {
+		r.reportStep("%s after the agent restarted", status)
+	} else {
+		r.reportStep("%s; no agent restart was seen", status)
+	}
 }
 
 // beginTurn selects the next node unless there is a current one, checks that the cluster can do without it, and sets
@@ -181,7 +205,7 @@ func (r *roller) beginTurn(ctx context.Context) (*nodeHealth, error) {
 	}
 	if t == nil {
 		server := m.raftServer(n.Name)
-		t = &turn{Before: h.baseline(), Voter: server != nil && server.Voter}
+		t = &turn{Before: h.baseline(), FailingBefore: h.formatFailing(), Voter: server != nil && server.Voter}
 	}
 	t.Node, t.Drained = n, h.isDrainedByRoll()
 	s.Current = t
@@ -398,10 +422,10 @@ func (r *roller) checkRecovered(ctx context.Context, seen *recovery) (*nodeHealt
 }
 
 // awaitRecovery waits until the current node has stayed healthy, with one agent process, for the settle time.
-func (r *roller) awaitRecovery(ctx context.Context) error {
+func (r *roller) awaitRecovery(ctx context.Context) (restarted bool, err error) {
 	t := r.state.Current
 	var seen recovery
-	err := r.retry(ctx, r.timeout, func(ctx context.Context) error {
+	err = r.retry(ctx, r.timeout, func(ctx context.Context) error {
 		h, err := r.checkRecovered(ctx, &seen)
 		// This can fail for as long as the node is down, if it is the only server or the only agent that ctl can use.
 		if writeErr := r.writeState(ctx); err == nil || errors.Is(writeErr, errLockLost) {
@@ -424,16 +448,12 @@ func (r *roller) awaitRecovery(ctx context.Context) error {
 	})
 	switch {
 	case ctx.Err() != nil || errors.Is(err, errLockLost):
-		return cmp.Or(context.Cause(ctx), err)
+		return false, cmp.Or(context.Cause(ctx), err)
 	case err != nil:
 		t.TimedOut = true
-		return failure.Newf(failure.Timeout, "the node did not recover within -timeout (%v): %w", r.timeout, err)
-	case seen.started != t.AgentStarted:
-		r.reportStep("healthy after the agent restarted")
-	default:
-		r.reportStep("healthy; no agent restart was seen")
+		return false, failure.Newf(failure.Timeout, "the node did not recover within -timeout (%v): %w", r.timeout, err)
 	}
-	return nil
+	return seen.started != t.AgentStarted, nil
 }
 
 // settleTime returns how long the current node must stay healthy.
