@@ -27,8 +27,7 @@ type cluster interface {
 	// listNodes returns the names of the catalog nodes that run service or, if it is "", match filter.
 	listNodes(ctx context.Context, service, filter string) ([]string, error)
 	readNode(ctx context.Context, name string) (*nodeHealth, error)
-	// listHealthyInstances returns the node name of every instance of a service that is not critical.
-	listHealthyInstances(ctx context.Context, service string) ([]string, error)
+	listInstances(ctx context.Context, service string) (instances, error)
 
 	setMaintenance(ctx context.Context, n node, enable bool) error
 	// probe fails unless a node's agent serves a request that requires agent:read.
@@ -47,6 +46,10 @@ type node struct {
 	Server        bool `json:",omitempty"`
 }
 
+// instances holds the node name of every instance of a service that is not critical, and of every instance whose node
+// is in maintenance mode.
+type instances struct{ healthy, drained []string }
+
 // membership is the state of all agents.
 type membership struct {
 	// nodes holds the gossip members that have not left, by name.
@@ -55,15 +58,15 @@ type membership struct {
 	alive   map[string]bool
 	started map[string]string
 	servers *clusterhealth.Servers
-	// instances and probes cache the results of listHealthyInstances and probe.
-	instances map[string][]string
+	// instances and probes cache the results of listInstances and probe.
+	instances map[string]instances
 	probes    map[string]error
 }
 
 func newMembership() *membership {
 	return &membership{
 		nodes: map[string]node{}, alive: map[string]bool{}, started: map[string]string{},
-		instances: map[string][]string{}, probes: map[string]error{},
+		instances: map[string]instances{}, probes: map[string]error{},
 	}
 }
 
@@ -192,12 +195,15 @@ func (c *httpCluster) readNode(ctx context.Context, name string) (*nodeHealth, e
 	return h, err
 }
 
-func (c *httpCluster) listHealthyInstances(ctx context.Context, service string) (nodes []string, err error) {
+func (c *httpCluster) listInstances(ctx context.Context, service string) (nodes instances, err error) {
 	var entries []consulapi.ServiceEntry
 	_, err = c.api.Get(ctx, "/v1/health/service/"+url.PathEscape(service), consistentRead(), &entries)
+	isMaintenance := func(c *consulapi.HealthCheck) bool { return c.CheckID == api.NodeMaintenanceCheckID }
 	for _, e := range entries {
 		if status := e.Checks.AggregatedStatus(); status == api.Passing || status == api.Warning {
-			nodes = append(nodes, e.Node.Node)
+			nodes.healthy = append(nodes.healthy, e.Node.Node)
+		} else if slices.ContainsFunc(e.Checks, isMaintenance) {
+			nodes.drained = append(nodes.drained, e.Node.Node)
 		}
 	}
 	return nodes, err

@@ -259,11 +259,13 @@ func (r *fakeRun) readNode(ctx context.Context, name string) (*nodeHealth, error
 	return h, nil
 }
 
-func (r *fakeRun) listHealthyInstances(ctx context.Context, _ string) (names []string, err error) {
+func (r *fakeRun) listInstances(ctx context.Context, _ string) (names instances, err error) {
 	err = r.do(ctx, func() error {
 		for _, name := range slices.Sorted(maps.Keys(r.nodes)) {
 			if n := r.nodes[name]; name[0] == 'c' && !n.failed && n.reason == "" && !n.isBroken() {
-				names = append(names, name)
+				names.healthy = append(names.healthy, name)
+			} else if name[0] == 'c' && n.reason != "" {
+				names.drained = append(names.drained, name)
 			}
 		}
 		return nil

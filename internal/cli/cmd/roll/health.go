@@ -15,6 +15,7 @@ import (
 	"github.com/ctl-sh/ctl/internal/cli"
 	"github.com/ctl-sh/ctl/internal/cli/agentconn"
 	"github.com/ctl-sh/ctl/internal/util/failure"
+	"github.com/ctl-sh/ctl/internal/util/shellquote"
 )
 
 const (
@@ -203,17 +204,17 @@ func (r *roller) checkMinHealthy(ctx context.Context, m *membership, name string
 	if r.minHealthy == 0 || slices.Contains(slices.Collect(maps.Values(b.NodeChecks)), api.Critical) {
 		return nil // a critical node check has already taken the instances out of service
 	}
-	var short []string
+	var short, drained []string
 	for _, service := range slices.Sorted(maps.Keys(b.Healthy)) {
 		if _, ok := m.instances[service]; !ok {
-			nodes, err := r.cluster.listHealthyInstances(ctx, service)
+			nodes, err := r.cluster.listInstances(ctx, service)
 			if err != nil {
 				return err
 			}
 			m.instances[service] = nodes
 		}
 		count, note := 0, ""
-		for _, other := range m.instances[service] {
+		for _, other := range m.instances[service].healthy {
 			if other == name || count == r.minHealthy {
 				continue
 			}
@@ -226,13 +227,19 @@ func (r *roller) checkMinHealthy(ctx context.Context, m *membership, name string
 		if count < r.minHealthy {
 			instances := cli.Pluralize(count, "healthy instance", "healthy instances")
 			short = append(short, fmt.Sprintf("%q with %s%s", service, instances, note))
+			drained = append(drained, m.instances[service].drained...)
 		}
 	}
-	if len(short) > 0 {
-		return declinef("draining %s would leave service %s; add instances, or lower -min-healthy from %d",
-			name, health.FormatNames(short), r.minHealthy)
+	if len(short) == 0 {
+		return nil
 	}
-	return nil
+	var cause, undo string
+	if i := slices.IndexFunc(drained, func(other string) bool { return other != name }); i >= 0 {
+		cause = fmt.Sprintf("node %s is in maintenance mode, and ", drained[i])
+		undo = fmt.Sprintf("run `%s` to return it to service, ", shellquote.FormatCommand(r.undoCommand, drained[i]))
+	}
+	return declinef("%sdraining %s would leave service %s; %sadd instances, or lower -min-healthy from %d",
+		cause, name, health.FormatNames(short), undo, r.minHealthy)
 }
 
 var errNotRunning = errors.New("the agent is not running")

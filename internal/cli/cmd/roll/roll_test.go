@@ -494,6 +494,16 @@ func TestCheckThatFailedBeforeIsReported(t *testing.T) {
 	})
 }
 
+func TestRefusalNamesDrainedNode(t *testing.T) {
+	inBubble(t, "s1 c1 c2", func(t *testing.T, c *fakeCluster) {
+		web := func(o *options) { o.service = "web" }
+		run := &fakeRun{fakeCluster: c, command: failOn("c1")}
+		checkOutcome(t, c, run.roll(t.Context(), web), "command failed")
+		checkOutcome(t, c, run.roll(t.Context(), func(o *options) { o.abort = true }), "")
+		checkOutcome(t, c, run.roll(t.Context(), web), "c2: node c1 is in maintenance mode, and draining c2 would")
+	})
+}
+
 func TestUsage(t *testing.T) {
 	var cases []clitest.Case
 	for args, text := range map[string]string{
