@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"os/exec"
 	"slices"
 	"strings"
 	"time"
@@ -71,6 +72,9 @@ func (r *roller) plan(ctx context.Context, dryRun bool) (description string, err
 	}
 	r.state.sortPending(m)
 	if err := r.checkAccess(ctx, m); err != nil {
+		return "", err
+	}
+	if err := r.checkPrograms(); err != nil {
 		return "", err
 	}
 	count := cli.Pluralize(len(r.state.Pending), "node", "nodes")
@@ -227,6 +231,19 @@ func (r *roller) checkAccess(ctx context.Context, m *membership) error {
 			permission{Resource: "agent", Segment: n.Name, Access: "read"})
 	}
 	return withTimeout(ctx, func(ctx context.Context) error { return r.cluster.checkPermissions(ctx, required) })
+}
+
+// checkPrograms checks that a program with placeholders exists for every pending node. validate checks other programs.
+func (r *roller) checkPrograms() error {
+	for _, n := range r.state.Pending {
+		if program := expandPlaceholders(r.command[0], n); program != r.command[0] {
+			if _, err := exec.LookPath(program); err != nil {
+				return cli.Failf("Cannot run the command for node %s: %w. It is not run in a shell, so pass the "+
+					"program and its arguments separately, or use `sh -c`.", n.Name, err)
+			}
+		}
+	}
+	return nil
 }
 
 // checkAndReportNodes reports the plan, and fails if a node could not be rolled now. While a turn is unfinished the

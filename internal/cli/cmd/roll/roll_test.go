@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"maps"
 	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
@@ -502,6 +503,24 @@ func TestRefusalNamesDrainedNode(t *testing.T) {
 		checkOutcome(t, c, run.roll(t.Context(), func(o *options) { o.abort = true }), "")
 		checkOutcome(t, c, run.roll(t.Context(), web), "c2: node c1 is in maintenance mode, and draining c2 would")
 	})
+}
+
+func TestProgramIsCheckedForEveryNode(t *testing.T) {
+	dir := t.TempDir()
+	if err := os.WriteFile(filepath.Join(dir, "s2.exe"), nil, 0o700); err != nil {
+		t.Fatal(err)
+	}
+	for program, node := range map[string]string{"s2.exe {node}": "s2", "{node}.exe": "s3"} {
+		inBubble(t, "s1 s2 s3", func(t *testing.T, c *fakeCluster) {
+			run := &fakeRun{fakeCluster: c}
+			err := run.roll(t.Context(), func(o *options) { o.command = []string{filepath.Join(dir, program)} })
+			checkOutcome(t, c, err, "Cannot run the command for node "+node)
+			code := max(cli.ExitCode(err), failure.KindOf(err).ExitCode())
+			if got := c.summary(); got != "s1=0 s2=0 s3=0" || code != 1 {
+				t.Errorf("%s: got %s and exit code %d, want no change and 1", program, got, code)
+			}
+		})
+	}
 }
 
 func TestUsage(t *testing.T) {
