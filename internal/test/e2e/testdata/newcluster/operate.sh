@@ -36,6 +36,7 @@ denied monitor services register -name shop
 denied monitor operator autopilot set-config -min-quorum 1
 denied monitor acl token list
 denied monitor snapshot save denied.snap
+run tokens find-unused-tokens
 run tokens list-and-revoke-tokens
 if run tokens list-and-revoke-tokens | grep -F -f my-cluster/secret/shop.token; then fail "the list shows a secret"; fi
 
