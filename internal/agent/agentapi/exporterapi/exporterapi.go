@@ -30,6 +30,9 @@ import (
 const (
 	// maxScrapes is the number of scrapes that may hold a copy of the catalog at the same time. Others wait.
 	maxScrapes = 4
+	// maxSmallScrape is the number of nodes, instances and checks up to which a scrape does not count as one of these
+	// while it is sent. Otherwise, callers without a token could block all scrapes by not reading their responses.
+	maxSmallScrape = 1000
 	// defaultTimeout and maxTimeout limit how long a scrape waits for the servers.
 	defaultTimeout, maxTimeout = 8 * time.Second, time.Minute
 )
@@ -95,6 +98,9 @@ func (e *exporter) handleScrape(ctx context.Context, r *httpapi.Request) (*httpa
 		resp, s.err = self.Get(readCtx, api.HealthExportPath, client.Options{}, &s.nodes)
 		s.filtered = !r.Visible(!resp.IsFiltered()) || s.filtered
 	}
+	if s.isSmall() {
+		release()
+	}
 	if isRejection(s.err) {
 		return nil, s.err
 	}
@@ -108,6 +114,14 @@ func (e *exporter) handleScrape(ctx context.Context, r *httpapi.Request) (*httpa
 			return s.writeMetrics(ctx, w)
 		},
 	}, nil
+}
+
+func (s *scrape) isSmall() bool {
+	size := len(s.nodes)
+	for _, n := range s.nodes {
+		size += len(n.Instances) + len(n.Checks)
+	}
+	return size <= maxSmallScrape
 }
 
 // isRejection reports whether err concerns the scraper, and so says nothing about the cluster.

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"net/http"
 	"net/url"
+	"strconv"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -212,8 +213,19 @@ func TestTimeoutFromHeader(t *testing.T) {
 
 func TestConcurrentScrapesAreLimited(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		h := newFakeAgent().handler()
+		agent := newFakeAgent()
+		h := agent.handler()
 		ctx, disconnect := context.WithCancel(t.Context())
+		for range 2 * maxScrapes { // small responses that are never read, as anyone without a token can cause
+			if _, err := h(ctx, newRequest()); err != nil {
+				t.Fatal(err)
+			}
+		}
+		large := api.ExportedNode{Name: "n1"}
+		for i := range maxSmallScrape {
+			large.Instances = append(large.Instances, api.ExportedInstance{ID: strconv.Itoa(i), Service: "web"})
+		}
+		agent.responses[api.HealthExportPath] = []api.ExportedNode{large}
 		for range maxScrapes {
 			if _, err := h(ctx, newRequest()); err != nil {
 				t.Fatal(err)
