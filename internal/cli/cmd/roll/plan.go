@@ -282,10 +282,10 @@ func (r *roller) checkAndReportNodes(ctx context.Context, m *membership) error {
 			s.Done+i+1, nameWidth, n.Name, addressWidth, n.Address, role, notes)
 		r.report(n.Name, strings.TrimRight(line, " "))
 	}
-	r.reportSkipped(s, "Skipping %s for the rest of this roll. To roll skipped nodes, start another roll afterward")
 	if len(problems) > 0 {
 		return cli.Failf("Cannot start the roll. Nothing was changed.\n%w", errors.Join(problems...))
 	}
+	r.reportSkipped(s, "Skipping %s for the rest of this roll. To roll skipped nodes, start another roll afterward")
 	return nil
 }
 

@@ -481,6 +481,16 @@ func TestEarlierSkipIsReported(t *testing.T) {
 	})
 }
 
+func TestRefusedRunDoesNotAnnounceItsSkip(t *testing.T) {
+	inBubble(t, "s1 c1 c2", func(t *testing.T, c *fakeCluster) {
+		run := &fakeRun{fakeCluster: c}
+		checkOutcome(t, c, run.roll(t.Context(), func(o *options) { o.skip = []string{"c1"} }), "Nothing was changed")
+		if out := strings.Join(run.output, "\n"); strings.Contains(out, "Skipping") {
+			t.Errorf("the skip was not saved, but the output is:\n%s", out)
+		}
+	})
+}
+
 func TestCheckThatFailedBeforeIsReported(t *testing.T) {
 	inBubble(t, "s1 c1 c2 c3", func(t *testing.T, c *fakeCluster) {
 		c.nodes["c1"].unhealthy = true
