@@ -21,7 +21,7 @@ var comments = map[string]string{
 	"ACLTokens.Default":                       "Token to use for requests that do not include a token.",
 	"ACLTokens.InitialAgents":                 "Agent tokens to create in a new cluster, as a map from node name to SecretID. A SecretID can be any string. Each token allows an agent to register its node and read the catalog. The tokens are created only once, together with the initial_management token.",
 	"ACLTokens.InitialManagement":             "SecretID of the initial management token that the servers create. Can be any string.",
-	"ACLTokens.InitialPrometheus":             "SecretID of a token for Prometheus to create in a new cluster. Can be any string. The token has read access to agents, nodes and services. It is created only once, together with the initial_management token.",
+	"ACLTokens.InitialPrometheus":             "SecretID of a token for Prometheus to create in a new cluster. It must differ from all other SecretIDs. The token has read access to agents, nodes and services. It is created only once, together with the initial_management token.",
 	"ACLTokens.Replication":                   "Token that servers in secondary datacenters use to replicate ACLs and config entries from the primary. The token must be able to read ACLs and all config entries. It also requires operator:write for the service mesh CA. Token replication additionally requires acl:write.",
 	"AWSStorage.AccessKeyID":                  "AWS access key ID. If unset, credentials come from the standard AWS sources: environment variables, ~/.aws/credentials, or the container or instance role.",
 	"AWSStorage.Bucket":                       "S3 bucket to save snapshots in. If set, local_storage is ignored.",

@@ -448,8 +448,8 @@ type ACLTokens struct {
 	// token allows an agent to register its node and read the catalog. The tokens are created only once, together with
 	// the initial_management token.
 	InitialAgents map[string]string `key:"initial_agents" secret:"yes"`
-	// SecretID of a token for Prometheus to create in a new cluster. Can be any string. The token has read access to
-	// agents, nodes and services. It is created only once, together with the initial_management token.
+	// SecretID of a token for Prometheus to create in a new cluster. It must differ from all other SecretIDs. The token
+	// has read access to agents, nodes and services. It is created only once, together with the initial_management token.
 	InitialPrometheus string `key:"initial_prometheus" secret:"yes"`
 	// Token that grants access to this agent's own endpoints when no server is reachable.
 	AgentRecovery string `key:"agent_recovery" reload:"yes" secret:"yes" debug:"ACLTokens.ACLAgentRecoveryToken"`

@@ -536,6 +536,7 @@ func (v validator) validateEnumsAndUI() {
 			v.addProblem([]string{"acl.down_policy"}, "use extend-cache, async-cache, deny or allow", "unknown policy %q", p)
 		}
 	}
+	v.validateInitialTokens(&c.ACL.Tokens)
 	// A dev agent always has the UI enabled, so a directory may replace it there.
 	if c.UI.Enabled && c.UI.Dir != "" && c.isExplicitlySet("ui_config.enabled") && !c.DevMode {
 		v.addProblem([]string{"ui_config.dir", "ui_config.enabled"}, "remove one of them", "'ui_config.enabled' and 'ui_config.dir' are mutually exclusive")
@@ -571,5 +572,21 @@ func (v validator) validateAllowedHostsAndCORS() {
 		if strings.EqualFold(key, "Access-Control-Allow-Origin") && strings.TrimSpace(value) == "*" {
 			v.addWarning("http_config.response_headers", "\"%s: *\" allows any website to call this API; list only the origins that need access", key)
 		}
+	}
+}
+
+// validateInitialTokens rejects SecretIDs that would give a new cluster's tokens to the wrong clients, or be ignored.
+func (v validator) validateInitialTokens(t *ACLTokens) {
+	const anonymous, fix = "anonymous", "use a random UUID"
+	agents := slices.Collect(maps.Values(t.InitialAgents))
+	if slices.Contains(agents, anonymous) {
+		v.addProblem([]string{"acl.tokens.initial_agents"}, fix, "a SecretID is that of the anonymous token")
+	}
+	switch key := []string{"acl.tokens.initial_prometheus"}; {
+	case t.InitialPrometheus == "":
+	case t.InitialManagement == "":
+		v.addProblem(key, "set both, or run `ctl init -prometheus` later", "requires acl.tokens.initial_management")
+	case slices.Contains(append(agents, anonymous, t.InitialManagement), t.InitialPrometheus):
+		v.addProblem(key, fix, "another token has this SecretID")
 	}
 }

@@ -201,9 +201,6 @@ func (a *aclAPI) createInitialPrometheusToken(ctx context.Context) error {
 	if a.InitialPrometheus == "" {
 		return nil
 	}
-	if a.InitialPrometheus == a.InitialManagement {
-		return failure.New(failure.Invalid, "the SecretID must differ from acl.tokens.initial_management")
-	}
 	tx, _ := a.DB.Read()
 	if old, _, err := acl.TokenBySecret(nil, tx, a.InitialPrometheus); old != nil || err != nil {
 		return err
